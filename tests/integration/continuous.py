@@ -23,12 +23,12 @@ from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous import prepare, replay
 from etcd_operator.agent.continuous.leases import keep_leases_alive
-from etcd_operator.agent.continuous.listing import read_recording
 from etcd_operator.agent.continuous.recorder import Recorder
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.core.backup.metadata import BackupManifest

@@ -13,9 +13,9 @@ from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import AgentStatus
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.store import Store
-from etcd_operator.core.backup.catalog import StoredBackup
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreTask
+from etcd_operator.core.catalog.listing import StoredBackup
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.kube.conditions import as_json

@@ -2,13 +2,14 @@
 
 import re
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 
 from rich.table import Table
 
 from etcd_operator.api.units import Quantity
-from etcd_operator.core.backup.catalog import StoredBackup, select_latest
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.catalog.listing import Catalog, StoredBackup
+from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from kubectl_etcd.errors import CommandError
@@ -21,6 +22,11 @@ _LINE = re.compile(r"^\d+/\d+ (\{.*)$", re.MULTILINE)
 def parse_listing(log: str) -> list[StoredBackup]:
     """Return the backups in the output of the agent's `list`."""
     return [StoredBackup.parse(line) for line in _LINE.findall(log)]
+
+
+def select_latest(backups: Sequence[StoredBackup]) -> BackupManifest | Failed:
+    point = select(Catalog(backups=tuple(backups)), Query(), datetime.now(UTC))
+    return point if isinstance(point, Failed) else point.base
 
 
 def choose_stored_backup(backups: Sequence[StoredBackup], name: str | None) -> BackupManifest:

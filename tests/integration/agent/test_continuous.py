@@ -16,13 +16,13 @@ import pytest
 from aetcd import rpc
 
 from devtools.s3_server import S3Server
+from etcd_operator.agent.catalog.listing import print_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous import recorder, replay
-from etcd_operator.agent.continuous.catalog import print_catalog
-from etcd_operator.agent.continuous.listing import read_recording
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader

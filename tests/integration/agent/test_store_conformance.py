@@ -16,11 +16,11 @@ from aiohttp import web
 
 from devtools.project import ROOT
 from devtools.s3_server import S3_ACCESS_KEY, S3_SECRET_KEY, S3Server
-from etcd_operator.agent.backup.catalog import find_latest, read_catalog, verify_backup
 from etcd_operator.agent.backup.check import check
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.bucket import _RETRY_CONFIG, UPLOAD_PART_BYTES
+from etcd_operator.agent.store.catalog import find_latest, read_catalog, verify_backup
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.settings import BucketSettings

@@ -26,8 +26,8 @@ from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.agent.apiserver.processes import ProcessID
 from etcd_operator.agent.apiserver.record import ReplacementRecord, ReplacementStore, digest
 from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
-from etcd_operator.agent.continuous.listing import stored_name
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.apiserver.served_data import is_record

@@ -16,9 +16,9 @@ import yaml
 from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.agent.apiserver.record import ReplacementStore
 from etcd_operator.agent.continuous.codec import decrypt, read_records
-from etcd_operator.agent.continuous.listing import read_segment, scan_segments
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.segments import read_segment, scan_segments
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.records import encode_record

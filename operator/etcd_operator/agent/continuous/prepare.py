@@ -9,50 +9,36 @@ import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.backup.catalog import read_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.continuous.codec import can_decrypt, decrypt, read_records
-from etcd_operator.agent.continuous.listing import read_recording, read_segment, scan_segments, stored_name
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.encryption import mounted_identities
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError, translate_store_errors
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import restorable_manifest
+from etcd_operator.agent.store.segments import read_recording, read_segment, scan_segments, stored_name
 from etcd_operator.agent.store.stream import DamagedError
-from etcd_operator.core.backup.catalog import StoredBackup, select_latest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import lineage
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
-from etcd_operator.core.continuous.segments import (
-    Recording,
-    Segment,
-    Span,
-    from_milliseconds,
-    timeline_of,
-    to_milliseconds,
-)
-from etcd_operator.core.continuous.windows import Base, Target, choose_base
+from etcd_operator.core.continuous.protocol import ReplayTask
+from etcd_operator.core.continuous.segments import Recording, Segment, Span, from_milliseconds, to_milliseconds
+from etcd_operator.core.continuous.windows import Base, Target
 from etcd_operator.core.etcd.model import version_key
-from etcd_operator.core.helper.protocol import SCRATCH_SNAPSHOT, SCRATCH_TLS, TASK_VARIABLE, ErrorCode, Failed
+from etcd_operator.core.helper.protocol import SCRATCH_SNAPSHOT, SCRATCH_TLS, TASK_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import parse_timestamp
-from etcd_operator.core.problem import list_names
 from etcd_operator.core.snapshot.database import read_contents, read_settings
 
 PLAN_FILE: Final = "plan.json"
 MAX_CONCURRENT_DOWNLOADS: Final = 4
-#: A target time can be more recent than the last segment. The next one is due within this period.
-NEXT_SEGMENT_TIMEOUT: Final = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
-NEXT_SEGMENT_POLL_SECONDS: Final = 3.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -137,107 +123,9 @@ def read_position(snapshot: Path) -> Position:
 
 
 async def _choose(task: ReplayTask, target: Target, store: BackupStore) -> tuple[BackupManifest, Recording]:
-    catalog = await _read_backups(task, store)
-    schedule = task.schedule or parse_schedule_name(task.base) or await _find_schedule(catalog, store)
-    backups = [backup for backup in catalog if parse_schedule_name(backup.name) == schedule]
-    manifests = {backup.name: backup.manifest for backup in backups if backup.manifest and not backup.problem}
-    is_latest = target == Target()
-    if is_latest and not task.base:
-        # As in the schedule, an accepted backup supersedes all earlier ones.
-        start = max((index for index, backup in enumerate(backups) if backup.name in task.accepted), default=0)
-        backups = backups[start:]
-        if isinstance(latest := select_latest(backups), Failed):
-            raise AgentError(ErrorCode(latest.code), latest.message, retryable=False)
-        manifests = {latest.name: latest}
-    bases = [Base.of(manifest) for manifest in manifests.values()]
-    while True:
-        recording = _relevant_part(await read_recording(store, schedule), task, bases)
-        choice = choose_base(target, bases, recording)
-        if isinstance(choice, Base):
-            if is_latest:
-                _check_no_unrelated_writes(manifests[choice.name], backups, recording)
-                _check_no_later_backup(manifests[choice.name], catalog, recording)
-            return manifests[choice.name], recording
-        if not _may_be_recorded_soon(target, recording):
-            raise AgentError(ErrorCode(choice.code), choice.message, retryable=False)
-        await wait_for_next_segment()
-
-
-def _relevant_part(recording: Recording, task: ReplayTask, bases: Sequence[Base]) -> Recording:
-    """Omit the timelines that the user has ruled out by naming a base, or a schedule in one namespace."""
-    if task.expected:  # A repeated test must not fail on the marker that its first attempt has written.
-        recording = replace(recording, invalid=())
-    if task.base:
-        return replace(recording, spans=tuple(recording.of_timeline(bases[0].timeline)))
-    prefix = timeline_of(task.cluster.partition("/")[0], "") if task.cluster else ""
-    return replace(recording, spans=tuple(span for span in recording.spans if span.timeline.startswith(prefix)))
-
-
-def _check_no_unrelated_writes(chosen: BackupManifest, backups: Sequence[StoredBackup], recording: Recording) -> None:
-    """Raise `AgentError` if segments have the only data of another cluster. `select_latest` sees only its backups."""
-    related_ids = lineage(chosen.cluster_id, chosen.history)
-    for other in (backup.manifest for backup in backups if backup.manifest):
-        base = Base.of(other)
-        has_writes = recording.reach(base.timeline, base.revision) > base.latest_revision
-        if other.keys == 0 and has_writes and other.cluster_id not in related_ids:
-            message = f"Backup {chosen.name} is unrelated to the writes that were recorded after backup {other.name}."
-            raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
-
-
-def _check_no_later_backup(chosen: BackupManifest, catalog: Sequence[StoredBackup], recording: Recording) -> None:
-    """Raise `AgentError` if a manual backup, or one of another schedule, has later writes than the replay reaches."""
-    base = Base.of(chosen)
-    reach = max(recording.reach(base.timeline, base.revision), base.latest_revision)
-    for other in (backup.manifest for backup in reversed(catalog) if backup.manifest):
-        if (other.namespace, other.cluster) != (chosen.namespace, chosen.cluster) or other.replayed_from:
-            continue
-        if other.revision > reach if other.cluster_id == chosen.cluster_id else other.started_at > chosen.started_at:
-            message = (
-                f"Backup {other.name} is more recent than the recorded revisions, which end at revision {reach}. "
-                "Restore that backup by its name, or specify the revision."
-            )
-            raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
-
-
-async def wait_for_next_segment() -> None:
-    print("Waiting for the recorder to store the target time.", flush=True)
-    await asyncio.sleep(NEXT_SEGMENT_POLL_SECONDS)
-
-
-def _may_be_recorded_soon(target: Target, recording: Recording) -> bool:
-    """Whether the target time has passed, and may be in a segment that the recorder has not stored yet."""
-    end, now = from_milliseconds(max((span.until_ms for span in recording.spans), default=0)), datetime.now(UTC)
-    return target.time is not None and end.replace(microsecond=0) < target.time <= now < end + NEXT_SEGMENT_TIMEOUT
-
-
-async def _read_backups(task: ReplayTask, store: BackupStore) -> list[StoredBackup]:
-    """Return the backups of the cluster, or only the one that the task names."""
-    if task.base:
-        manifest = await restorable_manifest(store, task.base)
-        if not parse_schedule_name(task.base):
-            message = f"Backup {task.base} was not taken by a schedule, so it has no segments. Name one that was."
-            raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
-        return [StoredBackup(name=task.base, time=manifest.started_at, manifest=manifest)]
-    return [backup for backup in await read_catalog(store) if _is_candidate(backup.manifest, task)]
-
-
-def _is_candidate(manifest: BackupManifest | None, task: ReplayTask) -> bool:
-    """A backup without a manifest counts, because it may be the latest one."""
-    return manifest is None or (
-        not manifest.corrupt and task.cluster in ("", f"{manifest.namespace}/{manifest.cluster}")
-    )
-
-
-async def _find_schedule(backups: Sequence[StoredBackup], store: BackupStore) -> str:
-    names = sorted({parse_schedule_name(backup.name) for backup in backups} - {""})
-    recorded = [name for name in names if (await read_recording(store, name)).spans]
-    if not recorded:
-        message = "The store has no segments. Check its prefix or path, and that a schedule had spec.continuous."
-        raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
-    if len(recorded) > 1:
-        message = f"The store has segments of the schedules {list_names(recorded)}."
-        raise AgentError(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
-    return recorded[0]
+    recording = await read_recording(store, parse_schedule_name(task.base))
+    # A repeated test must not fail on the marker that its first attempt has written.
+    return await restorable_manifest(store, task.base), replace(recording, invalid=())
 
 
 class _SegmentFiles:

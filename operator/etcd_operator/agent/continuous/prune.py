@@ -8,10 +8,10 @@ from typing import Any, Final
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.backup import remove
-from etcd_operator.agent.continuous.listing import scan_segments, stored_name
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectLockedError
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.segments import scan_segments, stored_name
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.helper.protocol import PRUNE_VARIABLE
 

@@ -21,10 +21,10 @@ from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
-from etcd_operator.agent.continuous.listing import read_recording, stored_name
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport, RecorderTask

@@ -217,6 +217,12 @@ class Bucket:
             async for page in obstore.list(self._store, directory, chunk_size=SCAN_PAGE_NAMES):
                 yield [entry["path"].removeprefix(f"{directory}/") for entry in page]
 
+    async def folders(self) -> Sequence[str]:
+        directory = self._prefix.rpartition("/")[0]
+        with self._errors("list", ""):
+            paths = (await obstore.list_with_delimiter_async(self._store, directory or None))["common_prefixes"]
+        return [path.removeprefix(self._prefix) for path in paths if path.startswith(self._prefix)]
+
     async def list(self) -> dict[str, datetime]:
         directory = self._prefix.rpartition("/")[0]
         with self._errors("list", ""):

@@ -95,14 +95,19 @@ def mounted_identities(environment: Mapping[str, str]) -> tuple[list[Any], Ident
     return identities, IdentitySecret.of(settings["secret"], identities)
 
 
-def decryptor(manifest: BackupManifest, environment: Mapping[str, str]) -> Cipher | None:
-    """Return a cipher for the backup, or None if it is not encrypted. Raises `AgentError` for a missing or wrong key.
+def identities_for(manifest: BackupManifest, environment: Mapping[str, str]) -> list[Any]:
+    """Return the private keys if the backup is encrypted. Raises `AgentError` for a missing or wrong key.
 
     The keys are compared with the manifest, because age reports a damaged header and a wrong key in the same way.
     """
     if not manifest.recipients:
-        return None
+        return []
     identities, secret = mounted_identities(environment)
     if problem := identity_problem(manifest.name, manifest.recipients, secret):
         raise AgentError(ErrorCode.DECRYPTION_KEY_MISSING, problem.message, retryable=False)
-    return Cipher(pyrage.decrypt_io, identities)
+    return identities
+
+
+def decryptor(manifest: BackupManifest, environment: Mapping[str, str]) -> Cipher | None:
+    """Return a cipher for the backup, or None if it is not encrypted. Raises `AgentError` as `identities_for` does."""
+    return Cipher(pyrage.decrypt_io, identities_for(manifest, environment)) if manifest.recipients else None

@@ -96,6 +96,11 @@ class Folder:
             while page := [entry.name for entry in islice(entries, SCAN_PAGE_NAMES)]:
                 yield page
 
+    async def folders(self) -> Sequence[str]:
+        with suppress(ObjectNotFoundError), translate_store_errors("list", str(self._folder)):
+            return [path.name for path in self._folder.iterdir() if path.is_dir()]
+        return []
+
     async def list(self) -> dict[str, datetime]:
         times = {}
         with suppress(ObjectNotFoundError), translate_store_errors("list", str(self._folder)):

@@ -60,6 +60,10 @@ class BackupStore(Readable, Protocol):
         """Return the modification time of each object by name. Objects in subdirectories are omitted."""
         ...
 
+    async def folders(self) -> Sequence[str]:
+        """Return the names of the subdirectories."""
+        ...
+
     def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
         """Yield the names of the objects in a subdirectory, without its name. Memory holds one page at a time."""
         ...

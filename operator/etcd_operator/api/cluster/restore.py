@@ -43,6 +43,8 @@ class RestoreRequest(ApiModel):
     """Time on the API server's clock from which the members no longer switch to the requested data."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
     """etcd cluster ID of the data that the request may replace."""
+    accepted_at: Time | None = None
+    """Time until which the user has chosen this data over all other histories of the cluster in its stores."""
     revision: int | None = None
     """etcd revision of the backup, if known."""
     keys: int | None = None

@@ -1,87 +1,97 @@
-"""Reads the objects that determine the backup of an EtcdRestore or an EtcdKeyRestore. All can raise `KubeError`."""
+"""Reads the objects that determine the data of a restore, a key restore or a new cluster. All can raise `KubeError`."""
 
 from base64 import b64decode
+from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.key_restore import AnyRestore
-from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.resource import CustomResource
+from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.source import Source
+from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS, SECRETS
-from etcd_operator.clients.kube.store_pods import StoreRunReader, find_replay_source
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
+from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
-from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restorable import choose_scheduled_backup, not_found_problem, restore_source_of
-from etcd_operator.core.backup.store_pod import StoreRun, store_pod_name
-from etcd_operator.core.continuous.replay_pod import replay_pod_name
-from etcd_operator.core.continuous.source_search import found_source, replay_run, search_task
+from etcd_operator.core.backup.restorable import acceptance_of, not_found_problem, restore_source_of
+from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.catalog.consent import check_related
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.catalog.selection_pod import selected_source, selection_pod_name, selection_run
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
-#: The result of `search_source` replaces this source.
-_UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backup is selected yet.", transient=True)
+#: The data that a source means or why that is unknown, and the run of the pod that selects it, if it needs one.
+Resolution = tuple[RestoreSource | Problem, StoreRun | None]
 
 
-async def resolve_source(kube: Kube, restore: AnyRestore) -> RestoreSource | Problem:
-    """Return the source recorded in the status, or else resolve `spec.from` as far as that needs no pod."""
-    source, namespace = restore.spec.from_, restore.metadata.namespace
-    if restore.status.source:
-        return restore.status.source
-    if _needs_pod(restore):
-        return _UNSELECTED
+async def resolve_source(
+    runs: StoreRunReader,
+    owner: CustomResource,
+    source: Source,
+    decryption: Decryption | None,
+    cluster: EtcdCluster,
+    now: datetime,
+) -> Resolution:
+    """Resolve the field `from` of `owner`, whose data goes to `cluster`."""
+    kube, namespace = runs.kube, owner.metadata.namespace
     if source.location:
-        return RestoreSource(location=source.location)
-    reference = source.backup_ref or source.schedule_ref
-    assert reference is not None, "the CRD requires exactly one source"
-    name = reference.name
-    if source.name:
-        name = source.name
-    elif source.schedule_ref:
-        schedule = await kube.get(ETCDBACKUPSCHEDULES, namespace, name)
-        if schedule is None:
-            return not_found_problem("EtcdBackupSchedule", name)
-        choice = choose_scheduled_backup(EtcdBackupSchedule.model_validate(schedule), restore.kind)
-        if isinstance(choice, Problem):
-            return choice
-        name = choice
-    raw = await kube.get(ETCDBACKUPS, namespace, name)
-    return restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
+        return RestoreSource(location=source.location), None
+    if source.backup_ref:
+        name = source.backup_ref.name
+        raw = await kube.get(ETCDBACKUPS, namespace, name)
+        return restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name), None
+    query = Query(name=source.name or "", target=Target(time=source.time, revision=source.revision))
+    store, origin = source.store, cluster.metadata.name
+    if source.schedule_ref:
+        name = source.schedule_ref.name
+        if (raw := await kube.get(ETCDBACKUPSCHEDULES, namespace, name)) is None:
+            return not_found_problem("EtcdBackupSchedule", name), None
+        schedule = EtcdBackupSchedule.model_validate(raw).spec
+        store, origin = schedule.store, schedule.cluster_ref.name
+        command = f"kubectl etcd restore -n {namespace} {cluster.metadata.name} --schedule {name}"
+        query = replace(query, schedule=name, command=command if isinstance(owner, EtcdRestore) else "")
+    assert store is not None, "the CRD requires exactly one place"
+    query = replace(query, cluster=await read_known_cluster(kube, namespace, origin))
+    run = await runs.observe(selection_run(owner, store, query, decryption, cluster.spec))
+    return selected_source(run, now), run
 
 
-async def search_source(
-    kube: Kube, runs: StoreRunReader, restore: AnyRestore, cluster: EtcdCluster | None, now: datetime
-) -> tuple[RestoreSource | Problem, StoreRun | None] | None:
-    """Return the result of the pod that finds the latest backup or replays to a target, and its run.
+async def resolve_restore_source(
+    runs: StoreRunReader, restore: AnyRestore, cluster: EtcdCluster, now: datetime
+) -> Resolution:
+    """Return the source that the status has recorded, or else resolve `spec.from`."""
+    if restore.status.source:
+        return restore.status.source, None
+    source, run = await resolve_source(runs, restore, restore.spec.from_, restore.spec.decryption, cluster, now)
+    return (check_related(restore, run, cluster) if run else None) or source, run
 
-    The result is None if the restore needs no such pod.
-    """
-    store = restore.spec.from_.store
-    if not _needs_pod(restore):
+
+async def read_known_cluster(reader: Reader, namespace: str, name: str) -> KnownCluster:
+    """Read what the EtcdCluster and the annotations on its EtcdBackups add to the catalog of a store."""
+
+    def accepted_entry(manifest: Manifest) -> str | None:
+        is_own = manifest["spec"]["clusterRef"]["name"] == name
+        acceptance = acceptance_of(EtcdBackup.model_validate(manifest)) if is_own else None
+        return acceptance.entry if acceptance else None
+
+    raw = await reader.get(ETCDCLUSTERS, namespace, name)
+    status = EtcdCluster.model_validate(raw).status if raw else None
+    return KnownCluster.of(f"{namespace}/{name}", status, await reader.scan(ETCDBACKUPS, namespace, accepted_entry))
+
+
+async def find_selection_pod(reader: Reader, owner: CustomResource, source: Source | None) -> Pod | None:
+    """Return the pod of `resolve_source`, or None if there is none."""
+    if source is None or not source.needs_selection:
         return None
-    if store and restore.spec.from_.is_latest:
-        search = StoreRun(owner=restore, task=search_task(restore, store, cluster))
-    elif isinstance(source := await find_replay_source(kube, restore.metadata.namespace, restore.spec.from_), Problem):
-        return source, None
-    else:
-        search = replay_run(restore, source, cluster)
-    search = await runs.observe(search)
-    return found_source(restore, search, cluster, now), search
-
-
-async def find_search_pod(kube: Kube, restore: AnyRestore) -> Pod | None:
-    """Return the pod of `search_source`, or None if there is none."""
-    if not _needs_pod(restore):
-        return None
-    name = store_pod_name(restore) if restore.spec.from_.is_latest else replay_pod_name(restore)
-    return Pod.optional(await kube.get(PODS, restore.metadata.namespace, name))
-
-
-def _needs_pod(restore: AnyRestore) -> bool:
-    source = restore.spec.from_
-    return bool(source.time or source.revision or (source.store and source.is_latest))
+    return Pod.optional(await reader.get(PODS, owner.metadata.namespace, selection_pod_name(owner)))
 
 
 async def read_identity(kube: Kube, restore: AnyRestore) -> IdentitySecret | None:

@@ -10,10 +10,9 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
 from etcd_operator.clients.kube.restore_source import (
     find_schedule_recipients,
-    find_search_pod,
+    find_selection_pod,
     read_identity,
-    resolve_source,
-    search_source,
+    resolve_restore_source,
 )
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.controllers.keyrestore.resources import build_run, pod_name
@@ -26,7 +25,7 @@ async def observe(kube: Kube, runs: StoreRunReader, restore: EtcdKeyRestore, now
     observed = Observation(restore=restore, at=now)
     if not restore.is_finished:
         observed = await _observe_unfinished(kube, runs, observed)
-    pods = [None if observed.search else await find_search_pod(kube, restore)]
+    pods = [None if observed.search else await find_selection_pod(kube, restore, restore.spec.from_)]
     if restore.is_finished or restore.status.phase in ("AwaitingConfirmation", "Snapshotting"):
         pods.append(Pod.optional(await kube.get(PODS, restore.metadata.namespace, pod_name(restore))))
     return replace(observed, unneeded_pods=tuple(filter(None, pods)))
@@ -38,9 +37,7 @@ async def _observe_unfinished(kube: Kube, runs: StoreRunReader, observed: Observ
     if raw is None:
         return observed
     cluster = EtcdCluster.model_validate(raw)
-    source, search = await resolve_source(kube, restore), None
-    if status.source is None and (searched := await search_source(kube, runs, restore, cluster, observed.at)):
-        source, search = searched
+    source, search = await resolve_restore_source(runs, restore, cluster, observed.at)
     identity = await read_identity(kube, restore)
     observed = replace(observed, cluster=cluster, source=source, search=search, identity=identity)
     url = cluster.status.endpoints.client if cluster.status.endpoints else None

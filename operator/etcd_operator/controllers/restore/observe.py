@@ -10,10 +10,9 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.clients.kube.restore_source import (
     find_schedule_recipients,
-    find_search_pod,
+    find_selection_pod,
     read_identity,
-    resolve_source,
-    search_source,
+    resolve_restore_source,
 )
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.controllers.restore.state import (
@@ -23,7 +22,11 @@ from etcd_operator.controllers.restore.state import (
     is_marked_finished,
     other_restore_ids,
 )
+from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
+from etcd_operator.core.problem import Problem
+
+_UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backup is selected yet.", transient=True)
 
 
 def is_finalized(restore: EtcdRestore) -> bool:
@@ -42,14 +45,13 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
     namespace = restore.metadata.namespace
     if is_finalized(restore):
         return None
-    source = await resolve_source(kube, restore)
-    observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=source)
+    observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=restore.status.source or _UNSELECTED)
     cluster = await kube.get(ETCDCLUSTERS, namespace, observed.cluster_name)
     observed = replace(observed, cluster=EtcdCluster.model_validate(cluster) if cluster else None)
     if restore.status.source or observed.has_ended:
-        observed = replace(observed, finished_search=await find_search_pod(kube, restore))
-    elif searched := await search_source(kube, runs, restore, observed.cluster, now):
-        source, search = searched
+        observed = replace(observed, finished_search=await find_selection_pod(kube, restore, restore.spec.from_))
+    elif observed.cluster:
+        source, search = await resolve_restore_source(runs, restore, observed.cluster, now)
         observed = replace(observed, source=source, search=search)
     if not (observed.request or observed.progress):
         observed = replace(observed, identity=await read_identity(kube, restore))

@@ -86,6 +86,11 @@ class BackupManifest:
         """The object name of the backup's data."""
         return data_name(self.name, self.backup, encrypted=bool(self.recipients))
 
+    @property
+    def cluster_key(self) -> str:
+        """The EtcdCluster as "NAMESPACE/NAME"."""
+        return f"{self.namespace}/{self.cluster}"
+
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. The lists that may not fit are omitted."""
         return {name: value for name, value in asdict(self).items() if name not in ("recipients", "history")}

@@ -11,11 +11,10 @@ from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
-from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
-from etcd_operator.core.backup.restore_history import split_history
-from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
+from etcd_operator.core.backup.restore_history import Acceptance, split_history
+from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
 from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
@@ -31,6 +30,14 @@ STALLED_BACKUP_REASONS = (
     BackupReason.CONNECTING,
     BackupReason.RETRYING,
 )
+
+
+def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
+    """Return the user's decision that this backup supersedes all earlier data, if the backup is annotated with one."""
+    cluster_id, time = backup.status.cluster_id, backup.status.started_at
+    if cluster_id and time and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id:
+        return Acceptance(cluster_id=cluster_id, time=time)
+    return None
 
 
 def contents_of(backup: EtcdBackup) -> Contents:
@@ -72,27 +79,6 @@ def restore_source_of(backup: EtcdBackup) -> RestoreSource | Problem:
         snapshot_bytes=status.snapshot_bytes,
         recipients=backup.spec.recipients or None,
     )
-
-
-def choose_scheduled_backup(schedule: EtcdBackupSchedule, kind: str = "EtcdRestore") -> str | Problem:
-    """Return the name of the EtcdBackup that a restore by `scheduleRef` uses, or the reason why there is none."""
-    name, status = schedule.metadata.name, schedule.status
-    if status.last_backup is None:
-        obstacle = None if status.phase == "Active" else status.message
-        message = sentences(f"Waiting for a successful backup from EtcdBackupSchedule {name}.", obstacle)
-        return Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message=message, transient=True)
-    if not status.held_backups:
-        return status.last_backup.name
-    candidates = describe_backups(
-        Contents(name=backup.name, cluster_id=backup.cluster_id or "", keys=backup.keys)
-        for backup in (*status.held_backups, status.last_backup)
-    )
-    message = (
-        f"No data was restored, because the latest backup of EtcdBackupSchedule {name} may lack the data of earlier "
-        f"ones. {HOLD_EXPLANATION} The candidates, oldest first, are {candidates}. "
-        f"Create another {kind} with from.backupRef."
-    )
-    return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
 
 
 def not_found_problem(kind: str, name: str) -> Problem:
@@ -137,12 +123,15 @@ def damaged_backup_status(backup: EtcdBackup, cause: str, at: datetime) -> EtcdB
     return backup.status.model_copy(update=update)
 
 
-def request_for(source: RestoreSource, *, request: str, decryption: Decryption | None) -> RestoreRequest:
+def request_for(
+    source: RestoreSource, *, request: str, decryption: Decryption | None, accepted_at: datetime | None = None
+) -> RestoreRequest:
     """Build the request, with the ID `request`, that asks an EtcdCluster to restore the source."""
     return RestoreRequest(
         id=request,
         location=source.location,
         decryption=decryption,
+        accepted_at=accepted_at,
         revision=source.revision,
         keys=source.keys,
         sha256=source.sha256,

@@ -7,20 +7,59 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID/rollback`: the request was rolled back.
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
-- `CLUSTER_ID.REVISION/source`: the members were switched to a backup of this etcd cluster at this revision. An imported
-  snapshot names no cluster, and gets a unique placeholder.
+- `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
+- `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
+
+Times are Unix seconds. Each backup stores the last three kinds of entries, so they live as long as the data.
 """
 
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
 
 ABANDONED_SUFFIX = "/abandoned"
 REPLACED_SUFFIX = "/replaced"
 SOURCE_SUFFIX = "/source"
+ACCEPTED_SUFFIX = "/accepted"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
 
-_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,62}(/(rollback|abandoned|replaced|source))?")
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted))?")
+_FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
+_ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Fork:
+    """The start of the etcd cluster `child`, at `time`, with the data that the etcd cluster `parent` had.
+
+    Attributes:
+        parent: An imported snapshot names no cluster, and gets a unique placeholder.
+        revision: The parent's revision. None if the child took the data from the parent's own volumes.
+    """
+
+    parent: str
+    revision: int | None
+    child: str
+    time: datetime
+
+    @property
+    def entry(self) -> str:
+        revision = "end" if self.revision is None else self.revision
+        return f"{self.parent}.{revision}.{self.child}.{int(self.time.timestamp())}{SOURCE_SUFFIX}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Acceptance:
+    """The user's choice of this etcd cluster's data over all other data that the EtcdCluster had until `time`."""
+
+    cluster_id: str
+    time: datetime
+
+    @property
+    def entry(self) -> str:
+        return f"{self.cluster_id}.{int(self.time.timestamp())}{ACCEPTED_SUFFIX}"
 
 
 def split_history(text: str) -> frozenset[str]:
@@ -69,21 +108,38 @@ def restored_revision(history: Iterable[str], cluster_id: str) -> int | None:
     return max((int(revision) for revision in revisions if revision.isdecimal()), default=None)
 
 
-def source_entry(cluster_id: str, revision: int) -> str:
-    """Return the history entry for the backup that is restored."""
-    return f"{cluster_id}.{revision}{SOURCE_SUFFIX}"
+def forks(history: Iterable[str]) -> list[Fork]:
+    """Return the forks in a history, in no particular order."""
+    return [
+        Fork(
+            parent=match[1],
+            revision=int(match[2]) if match[2].isdecimal() else None,
+            child=match[3],
+            time=datetime.fromtimestamp(int(match[4]), UTC),
+        )
+        for match in filter(None, map(_FORK.fullmatch, history))
+    ]
+
+
+def acceptances(history: Iterable[str]) -> list[Acceptance]:
+    """Return the acceptances in a history, in no particular order."""
+    return [
+        Acceptance(cluster_id=match[1], time=datetime.fromtimestamp(int(match[2]), UTC))
+        for match in filter(None, map(_ACCEPTANCE.fullmatch, history))
+    ]
 
 
 def _sources(history: Iterable[str]) -> Iterator[tuple[str, str]]:
     for entry in history:
         if entry.endswith(SOURCE_SUFFIX):
-            cluster_id, _, revision = entry.removesuffix(SOURCE_SUFFIX).partition(".")
-            yield cluster_id, revision
+            cluster_id, _, rest = entry.removesuffix(SOURCE_SUFFIX).partition(".")
+            yield cluster_id, rest.partition(".")[0]
 
 
 def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
     """Return the entries that name an etcd cluster ID instead of a request."""
-    return frozenset(entry for entry in history if entry.endswith((REPLACED_SUFFIX, SOURCE_SUFFIX)))
+    suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX)
+    return frozenset(entry for entry in history if entry.endswith(suffixes))
 
 
 def request_key(request: str, *, rollback: bool) -> str:

@@ -1,15 +1,13 @@
 """Builds and follows the pods that need only a backup store, such as one that tests it or lists its backups."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
 
 from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import CustomResource
-from etcd_operator.api.restore import RestoreSource
-from etcd_operator.api.store import BackupLocation, Store
+from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
 from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress, allow_progress_reads
@@ -236,19 +234,3 @@ def owned_metadata(owner: CustomResource) -> Manifest:
         "annotations": {HELPER_FOR: f"{owner.kind}/{owner.metadata.name}"},
         "ownerReferences": [{**reference, "uid": owner.metadata.uid, "controller": True}],
     }
-
-
-def restore_source_in(store: Store, result: Mapping[str, Any]) -> RestoreSource:
-    """Return the backup whose manifest a pod has reported.
-
-    The recipients are left out. Anyone who can write to the store could add a key for the safety snapshot.
-    """
-    return RestoreSource(
-        location=BackupLocation(store=store, name=result["name"]),
-        time=result["started_at"],
-        revision=result["revision"],
-        keys=result["keys"],
-        sha256=result["snapshot_sha256"],
-        etcd_version=result["etcd_version"],
-        snapshot_bytes=result["snapshot_bytes"],
-    )

@@ -108,13 +108,17 @@ def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
     return series
 
 
-def compare_backups(backups: Sequence[Contents]) -> Succession:
-    """Compare backups, which are sorted oldest first, with the last one."""
+def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -> Succession:
+    """Compare backups, which are sorted oldest first, with the last one.
+
+    Args:
+        are_related: The caller knows that the last backup descends from all others.
+    """
     if not backups:
         return Succession()
     start = max((index for index, backup in enumerate(backups) if backup.is_accepted), default=0)
     series, latest = backups[start:], backups[-1]
-    related_ids = _related_cluster_ids(series)
+    related_ids = frozenset(backup.cluster_id for backup in series) if are_related else _related_cluster_ids(series)
     references = {series[0].name} if series[0].is_accepted else set()
     # Without the largest backup, a collapse in several steps would expire its own evidence.
     largest = max(reversed(series), key=_key_count)

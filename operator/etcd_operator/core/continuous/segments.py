@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, Self
 
 CHECKSUM_CHARS: Final = 32
+_FOLDER_SUFFIX: Final = ".segments"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _REVISIONS: Final = r"([a-z0-9-]{1,63}\.[0-9a-f]{1,16})\.(\d{19})-(\d{19})"
 _SEGMENT_NAME: Final = re.compile(
@@ -17,7 +18,12 @@ _INVALID_NAME: Final = re.compile(rf"{_REVISIONS}\.(\d{{1,13}})\.invalid", re.AS
 
 def segment_folder(schedule: str) -> str:
     """Return the name of the folder, next to the schedule's backups, that has its segments."""
-    return f"{schedule}.segments"
+    return f"{schedule}{_FOLDER_SUFFIX}"
+
+
+def schedule_of_folder(folder: str) -> str:
+    """Return the schedule whose segments are in the folder, or "" for any other folder."""
+    return folder.removesuffix(_FOLDER_SUFFIX) if folder.endswith(_FOLDER_SUFFIX) else ""
 
 
 def timeline_of(namespace: str, cluster_id: str) -> str:
@@ -27,6 +33,10 @@ def timeline_of(namespace: str, cluster_id: str) -> str:
 
 def cluster_id_of(timeline: str) -> str:
     return timeline.rpartition(".")[2]
+
+
+def namespace_of(timeline: str) -> str:
+    return timeline.rpartition(".")[0]
 
 
 def to_milliseconds(time: datetime) -> int:

@@ -1,4 +1,4 @@
-"""Computes what can be recovered from bases and segments, and chooses the base for a target."""
+"""Computes what can be recovered from bases and segments."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -7,9 +7,7 @@ from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.segments import Recording, from_milliseconds, timeline_of
-from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
-from etcd_operator.core.problem import list_names
 
 _SECOND = timedelta(seconds=1)
 
@@ -94,52 +92,14 @@ def _round_up(time: datetime) -> datetime:
     return time.replace(microsecond=0) + _SECOND if time.microsecond else time
 
 
-def choose_base(target: Target, bases: Sequence[Base], recording: Recording) -> Base | Failed:
-    """Return the latest base from which a replay reaches the target, or why there is none.
-
-    For the latest point, the caller must first rule out that the latest base lacks the data of earlier ones.
-    """
-    if not bases:
-        message = "The store has no usable backup of the schedule to start from. Check its prefix or path."
-        return Failed(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
-    ordered = sorted(bases, key=lambda base: (base.completed_at, base.revision))
-    if target.time is None and target.revision is None:
-        return _choose_for_latest(ordered[-1], recording)
-    suitable = [base for base in ordered if _can_reach(base, target, recording)]
-    if not suitable:
-        message = f"Cannot recover {target}. {_describe_nearest(target, ordered, recording)}"
-        return Failed(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
-    if len(latest_by_timeline := {base.timeline: base.name for base in suitable}) > 1:
-        message = (
-            f"Several etcd clusters have recorded {target}, such as those of the backups "
-            f"{list_names(list(latest_by_timeline.values()))}."
-        )
-        return Failed(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=False)
-    return suitable[-1]
-
-
-def _can_reach(base: Base, target: Target, recording: Recording) -> bool:
+def can_reach(base: Base, target: Target, recording: Recording) -> bool:
+    """Whether a replay from the base reaches exactly the target, which is a time or a revision."""
     if target.time:
         return any(window.start <= target.time <= window.end for window in _windows_of_base(base, recording))
     return base.latest_revision <= (target.revision or 0) <= recording.reach(base.timeline, base.revision)
 
 
-def _choose_for_latest(base: Base, recording: Recording) -> Base | Failed:
-    """Refuse if the store shows later writes than the replay would restore."""
-    reach = max(recording.reach(base.timeline, base.revision), base.latest_revision)
-    ends = (from_milliseconds(span.until_ms) for span in recording.of_timeline(base.timeline))
-    end = max((base.usable_from, *ends))
-    if recording.last_revision(base.timeline) > reach:
-        cause = "segments before it are missing or invalid"
-    elif any(span.timeline != base.timeline and from_milliseconds(span.since_ms) > end for span in recording.spans):
-        cause = "no backup has completed since the cluster was restored or created again"
-    else:
-        return base
-    message = f"Cannot recover the latest revision, because {cause}. The nearest recoverable point is revision {reach}."
-    return Failed(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
-
-
-def _describe_nearest(target: Target, bases: Sequence[Base], recording: Recording) -> str:
+def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording) -> str:
     """Name the recoverable points just before and just after the target."""
     if time := target.time:
         windows = find_windows(bases, recording)

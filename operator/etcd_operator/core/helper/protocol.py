@@ -87,6 +87,7 @@ class ErrorCode(StrEnum):
     SEGMENT_DAMAGED = "SegmentDamaged"
     SOURCE_ALARM = "SourceAlarm"
     SOURCE_CHANGED = "SourceChanged"
+    STORE_EMPTY = "StoreEmpty"
     STORE_ERROR = "StoreError"
     TARGET_NOT_FENCED = "TargetNotFenced"
     TARGET_NOT_RECOVERABLE = "TargetNotRecoverable"

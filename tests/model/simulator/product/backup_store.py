@@ -116,6 +116,10 @@ class ObjectStore:
         self._connect(is_write=False)
         return {name: self._written_at[name] for name in self._objects if "/" not in name}
 
+    async def folders(self) -> Sequence[str]:
+        self._connect(is_write=False)
+        return sorted({name.partition("/")[0] for name in self.segment_names()})
+
     async def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
         self._connect(is_write=False)
         yield [name.removeprefix(f"{folder}/") for name in self.segment_names() if name.startswith(f"{folder}/")]

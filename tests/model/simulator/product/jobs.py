@@ -11,13 +11,13 @@ from typing import Any, cast
 from unittest.mock import patch
 
 from etcd_operator.agent.backup import save, source
-from etcd_operator.agent.backup.catalog import find_latest
 from etcd_operator.agent.backup.check import check
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
+from etcd_operator.agent.store.catalog import find_latest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.agent.backup.catalog import find_latest, read_catalog, verify_backup
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.store.catalog import find_latest, read_catalog, verify_backup
 from etcd_operator.agent.store.folder import Folder
-from etcd_operator.core.backup.catalog import StoredBackup, select_latest
 from etcd_operator.core.backup.metadata import BackupManifest, UnreadableManifestError
+from etcd_operator.core.catalog.listing import StoredBackup, select_latest
 from etcd_operator.core.helper.protocol import ErrorCode
 from support.stored_backups import save_backup
 

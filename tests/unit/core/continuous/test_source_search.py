@@ -4,11 +4,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from etcd_operator.core.continuous.source_search import found_source, search_task
 
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.continuous.replay_pod import recovered_source
-from etcd_operator.core.continuous.source_search import found_source, search_task
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.problem import Problem
 from support.backups import SAVE_RESULT

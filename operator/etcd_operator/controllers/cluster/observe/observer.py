@@ -105,8 +105,7 @@ class Observer:
             self._read_server_urls(inventory, refresh=refresh),
         )
         uses = await read_api_server_uses(self._kube, self._cache, self._settings, inventory, refresh=refresh)
-        backup, backup_problem = await self._restores.resolve_backup(inventory.cluster)
-        replay = await self._restores.observe_replay(inventory.cluster, now)
+        initial_data = await self._restores.observe_initial_data(inventory.cluster, now)
         observed = Observation(
             at=now,
             local_time=self._clock.local_now(),
@@ -135,9 +134,7 @@ class Observer:
             agent_image=await self._images.name(),
             agent_pull_secrets=self._settings.agent_pull_secrets,
             is_backup_running=await is_backup_running(self._cache, inventory.names),
-            backup=backup or replay.request,
-            backup_problem=backup_problem or replay.problem,
-            initial_replay=replay,
+            initial_data=initial_data,
             staging_progress=await self._restores.read_staging_progress(inventory.objects),
             fresh_directory_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),

@@ -4,22 +4,18 @@ import asyncio
 from collections.abc import Callable, Mapping
 from datetime import datetime
 
-from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, PODS
-from etcd_operator.clients.kube.store_pods import find_replay_source
+from etcd_operator.clients.kube.restore_source import find_selection_pod, resolve_source
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import stages_of
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, LastRestore
-from etcd_operator.controllers.cluster.state.observation import InitialReplay, Objects, RestoredKeys
+from etcd_operator.controllers.cluster.state.observation import InitialData, Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
-from etcd_operator.core.backup.restorable import not_found_problem, request_for, restore_source_of
-from etcd_operator.core.continuous.replay_pod import recovered_source, recovery_run, replay_pod_name
+from etcd_operator.core.backup.restorable import request_for
+from etcd_operator.core.catalog.consent import accepted_at
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
 from etcd_operator.core.helper.progress import TaskProgress
-from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import Context
 
@@ -45,7 +41,6 @@ class RestoreObserver:
     """Observes the restores of all clusters."""
 
     def __init__(self, context: Context) -> None:
-        self._kube = context.kube
         self._cache = context.cache
         self._etcd = context.etcd
         self._store_runs = context.store_runs
@@ -53,35 +48,17 @@ class RestoreObserver:
         #: By cluster, the member IDs of the last hash comparison, and its task.
         self._comparisons: dict[tuple[str, str], tuple[set[int], asyncio.Task[RestoredKeys]]] = {}
 
-    async def resolve_backup(self, cluster: EtcdCluster) -> tuple[RestoreRequest | None, Problem | None]:
-        """Resolve the bootstrap backup into a restore request or a problem. Both are None if no backup is needed."""
-        if not (name := bootstrap_backup_name(cluster)):
-            return None, None
-        raw = await self._kube.get(ETCDBACKUPS, cluster.metadata.namespace, name)
-        source = restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name)
-        if isinstance(source, Problem):
-            return None, source
-        return request_for(source, request=BOOTSTRAP_REQUEST_ID, decryption=cluster.spec.bootstrap.decryption), None
-
-    async def observe_replay(self, cluster: EtcdCluster, now: datetime) -> InitialReplay:
-        """Read the replay for `spec.bootstrap.from`, which produces the backup to start from."""
-        bootstrap, namespace = cluster.spec.bootstrap, cluster.metadata.namespace
-        if bootstrap.from_ is None or not bootstrap.from_.needs_selection:
-            return InitialReplay()
-        if cluster.status.bootstrap is not None:
-            return InitialReplay(
-                unneeded_pod=Pod.optional(await self._cache.get(PODS, namespace, replay_pod_name(cluster)))
-            )
-        source = await find_replay_source(self._kube, namespace, bootstrap.from_)
-        if isinstance(source, Problem):
-            return InitialReplay(problem=source)
-        spec = cluster.spec
-        run = recovery_run(cluster, source, bootstrap.from_, bootstrap.decryption, spec, spec.version)
-        run = await self._store_runs.observe(run)
-        if isinstance(result := recovered_source(run, now), Problem):
-            return InitialReplay(run=run, problem=result)
-        request = request_for(result, request=BOOTSTRAP_REQUEST_ID, decryption=bootstrap.decryption)
-        return InitialReplay(run=run, request=request)
+    async def observe_initial_data(self, cluster: EtcdCluster, now: datetime) -> InitialData:
+        """Resolve `spec.bootstrap.from`, until the cluster has bootstrapped."""
+        source, decryption = cluster.spec.bootstrap.from_, cluster.spec.bootstrap.decryption
+        if source is None or cluster.status.bootstrap is not None:
+            return InitialData(unneeded_pod=await find_selection_pod(self._cache, cluster, source))
+        selected, run = await resolve_source(self._store_runs, cluster, source, decryption, cluster, now)
+        if isinstance(selected, Problem):
+            return InitialData(run=run, problem=selected)
+        accepted = accepted_at(source, run.pod.created_at if run and run.pod else None)
+        request = request_for(selected, request=BOOTSTRAP_REQUEST_ID, decryption=decryption, accepted_at=accepted)
+        return InitialData(run=run, request=request)
 
     async def read_staging_progress(self, objects: Objects) -> dict[str, TaskProgress]:
         """Return the progress of the pods that write a new data directory, by pod name."""

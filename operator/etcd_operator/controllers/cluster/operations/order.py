@@ -292,7 +292,7 @@ RULES = (
     ),
     Rule(volumes.delete_unprovisioned_claims, Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS),
     Rule(retention.delete_old_data, Trait.DISRUPTIVE, operation=OperationName.CLEANUP),
-    Rule(bootstrap.replay_to_target),
+    Rule(bootstrap.select_initial_data),
     Rule(
         staging.stage_restore,
         Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS | Trait.AFTER_RESUME,

@@ -194,12 +194,13 @@ class RestoredKeys:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class InitialReplay:
-    """The replay for `spec.bootstrap.from`.
+class InitialData:
+    """What `spec.bootstrap.from` means.
 
     Attributes:
-        request, problem: Its result, or why there is none yet.
-        unneeded_pod: Its pod, after the cluster has bootstrapped.
+        run: That of the pod that selects the data, if the source needs one.
+        request, problem: The data to restore, or why it is not known yet.
+        unneeded_pod: The pod, after the cluster has bootstrapped.
     """
 
     run: StoreRun | None = None
@@ -368,10 +369,7 @@ class Observation:
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)
     #: Read only while `status.caReservations` has an undecided entry. `None` if unknown.
     rival_reservations: tuple[RivalReservation, ...] | None = None
-    #: The backup that `spec.bootstrap.from` refers to, or why the reference cannot be resolved.
-    backup: RestoreRequest | None = None
-    backup_problem: Problem | None = None
-    initial_replay: InitialReplay = InitialReplay()
+    initial_data: InitialData = InitialData()
     #: Requested only while restored data is verified, and `None` while in progress.
     restored_keys: RestoredKeys | None = None
     client_secrets: ObservedClientSecrets = field(default_factory=ObservedClientSecrets)

@@ -67,7 +67,7 @@ def _before_bootstrap(state: ClusterState, rejection: Problem | None) -> Conditi
             return _degraded(Reason.RESTORE_REJECTED, refusal)
         if unexpected := describe_unexpected_data(state):
             return _degraded(Reason.UNEXPECTED_DATA, unexpected)
-        backup_problem = state.observed.backup_problem
+        backup_problem = state.observed.initial_data.problem
         if backup_problem and not backup_problem.transient:
             return _degraded(Reason.BACKUP_UNAVAILABLE, backup_problem.message)
     if state.problems and not state.initialized:

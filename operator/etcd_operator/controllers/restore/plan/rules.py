@@ -23,6 +23,7 @@ from etcd_operator.core.backup.restorable import request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import delete_store_pod
+from etcd_operator.core.catalog.consent import accepted_at
 from etcd_operator.core.kube.conditions import Event, find_condition
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
@@ -241,8 +242,6 @@ def _record_source(observed: Observation) -> Outcome:
         return None
     assert isinstance(observed.source, RestoreSource)
     message = f"Selected backup {observed.source.location.stored_name}."
-    if observed.restore.spec.from_.time or observed.restore.spec.from_.revision:
-        message = f"Stored the result of the replay as backup {observed.source.location.stored_name}."
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
 
@@ -312,7 +311,9 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
 
 def _submit_request(observed: Observation) -> Outcome:
     assert isinstance(observed.source, RestoreSource)
-    request = request_for(observed.source, request=observed.id, decryption=observed.restore.spec.decryption)
+    spec = observed.restore.spec
+    accepted = accepted_at(spec.from_, observed.restore.metadata.creation_timestamp)
+    request = request_for(observed.source, request=observed.id, decryption=spec.decryption, accepted_at=accepted)
     if observed.restore.is_for_migration:
         request = request.model_copy(update={"for_migration": True})
     else:

@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.state.applied.cluster import applied_for_
 from etcd_operator.controllers.cluster.state.applied.rendering import applied_spec_json, is_rendering_outdated
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
-from etcd_operator.core.continuous.replay_pod import delete_replay_pod
+from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim
@@ -169,9 +169,9 @@ def _has_election_timed_out(state: ClusterState) -> bool:
     return latest is not None and state.observed.at - latest > FIRST_ELECTION_TIMEOUT
 
 
-def replay_to_target(state: ClusterState) -> Plan | None:
-    """Run the pod that produces the initial backup for `spec.bootstrap.from`, and delete it afterward."""
-    replay = state.observed.initial_replay
-    if replay.run and state.applied.awaits_backup:
-        return Plan.if_any(replay.run.steps())
-    return Plan.if_any(delete_replay_pod(replay.unneeded_pod))
+def select_initial_data(state: ClusterState) -> Plan | None:
+    """Run the pod that resolves `spec.bootstrap.from`. It stays until the bootstrap, so that its result stays too."""
+    initial = state.observed.initial_data
+    if initial.run and state.applied.awaits_backup:
+        return Plan.if_any(initial.run.steps())
+    return Plan.if_any(delete_store_pod(initial.unneeded_pod))

@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.operations.storage.retention import reser
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Fork
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import has_failed, helper_status
@@ -121,6 +121,8 @@ def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> AppliedClust
     applied = replace(state.applied, bootstrap_id=recovery.directory_id, members=(recovery.member,))
     member_id = applied.initial_member_id(recovery.member)
     member = replace(applied.member_record(recovery.member), directory_id=recovery.directory_id, member_id=member_id)
+    previous_id = state.applied.cluster_id
+    fork = Fork(parent=previous_id, revision=None, child=applied.initial_cluster_id, time=state.observed.at)
     return replace(
         applied,
         member_records={recovery.member: member},
@@ -130,7 +132,7 @@ def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> AppliedClust
         log_index=0,
         recovery=replace(recovery, phase="Switching"),
         restore=None,  # A pending restore starts over, because its revision bump is now too small.
-        restore_history=applied.restore_history | {state.applied.cluster_id + REPLACED_SUFFIX},
+        restore_history=applied.restore_history | {previous_id + REPLACED_SUFFIX, fork.entry},
     )
 
 

@@ -34,7 +34,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, source_entry
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -159,7 +159,7 @@ def _cluster_after_cutover(state: ClusterState, restore: PendingRestore) -> Appl
         log_index=0,
         restore=None,
         restored=restored,
-        restore_history=applied.restore_history | _new_history_entries(state, restore),
+        restore_history=applied.restore_history | _new_history_entries(state, restore, new.initial_cluster_id),
     )
 
 
@@ -174,13 +174,21 @@ def _fences_to_disarm(applied: AppliedCluster, restore: PendingRestore) -> tuple
     return () if restore.for_migration else restore.fences
 
 
-def _new_history_entries(state: ClusterState, restore: PendingRestore) -> set[str]:
-    """Return the entries that switching to the restored data adds to the restore history."""
+def _describe_fork(state: ClusterState, restore: PendingRestore, cluster_id: str) -> Fork:
+    """Say where the data of the etcd cluster with the new ID comes from."""
+    undone, now = state.applied.restored, state.observed.at
+    if restore.rollback and undone:
+        return Fork(parent=undone.previous_cluster_id, revision=None, child=cluster_id, time=now)
+    parent = restore.source_cluster_id or f"unknown-{restore.directory_id}"
+    return Fork(parent=parent, revision=restore.revision, child=cluster_id, time=now)
+
+
+def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_id: str) -> set[str]:
+    """Return the entries that switching to the restored data, which has this cluster ID, adds to the history."""
     applied = state.applied
-    entries = {restore.key}
-    if not restore.rollback:
-        # Without a source, the new cluster ID would look like that of a quorum recovery, which keeps the data.
-        entries.add(source_entry(restore.source_cluster_id or f"unknown-{restore.directory_id}", restore.revision))
+    entries = {restore.key, _describe_fork(state, restore, cluster_id).entry}
+    if (request := pending_restore_request(state)) and request.accepted_at:
+        entries.add(Acceptance(cluster_id=cluster_id, time=request.accepted_at).entry)
     if applied.bootstrapped:
         return entries | {applied.cluster_id + REPLACED_SUFFIX}
     if applied.spec.bootstrap.from_:

@@ -25,7 +25,7 @@ def requested_restore(state: ClusterState) -> RestoreRequest | None:
     if applied.awaits_backup:
         source = applied.spec.bootstrap.from_
         if source is None or source.location is None:
-            return observed.backup
+            return observed.initial_data.request
         decryption = applied.spec.bootstrap.decryption
         return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
     return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
@@ -33,7 +33,7 @@ def requested_restore(state: ClusterState) -> RestoreRequest | None:
 
 def describe_missing_backup(state: ClusterState) -> str:
     """Describe why the backup in `spec.bootstrap.from` is not available yet."""
-    missing = state.observed.backup_problem
+    missing = state.observed.initial_data.problem
     return f"Waiting for the initial backup. {missing.message}" if missing else "Looking for the backup."
 
 

@@ -3,7 +3,12 @@
 from collections.abc import AsyncIterator, Sequence
 
 from etcd_operator.agent.store.interface import BackupStore
-from etcd_operator.core.continuous.segments import Recording, Segment, segment_folder
+from etcd_operator.core.continuous.segments import Recording, Segment, schedule_of_folder, segment_folder
+
+
+async def recording_schedules(store: BackupStore) -> list[str]:
+    """Return the names of the schedules that have a folder of segments. Raises `StoreError`."""
+    return sorted(filter(None, map(schedule_of_folder, await store.folders())))
 
 
 async def read_recording(store: BackupStore, schedule: str) -> Recording:

@@ -3,17 +3,21 @@
 import asyncio
 import json
 import os
+from dataclasses import replace
 from itertools import compress
 from typing import Any
 
-from etcd_operator.agent.backup.catalog import MAX_CONCURRENT_READS, print_backups
+from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.codec import verify_checksum
-from etcd_operator.agent.continuous.listing import read_recording, read_segment, stored_name
 from etcd_operator.agent.store.backends import open_store
-from etcd_operator.agent.store.errors import ObjectNotFoundError
+from etcd_operator.agent.store.catalog import MAX_CONCURRENT_READS, read_catalog
+from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, is_refusal
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.reading import verify_stored_backup
+from etcd_operator.agent.store.segments import read_recording, read_segment, stored_name
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.catalog.listing import StoredBackup
 from etcd_operator.core.continuous.protocol import DAMAGED_LINE_PREFIX, WINDOW_LINE_PREFIX
 from etcd_operator.core.continuous.segments import Recording, Segment, cluster_id_of, segment_folder
 from etcd_operator.core.continuous.windows import Base, find_windows
@@ -34,6 +38,31 @@ async def print_catalog(store: BackupStore, *, verify: bool) -> int:
             fields = {"schedule": schedule, "clusterID": cluster_id_of(window.timeline), **times}
             print(f"{WINDOW_LINE_PREFIX}{json.dumps(fields)}", flush=True)
     return len(backups)
+
+
+async def print_backups(store: BackupStore, *, verify: bool) -> list[StoredBackup]:
+    """Print a line `POSITION/COUNT JSON` for each backup, because a termination message has no room for them."""
+    backups = list((await read_catalog(store)).backups)
+    for position, backup in enumerate(backups):
+        if verify:
+            backups[position] = await verify_backup(store, backup)
+        print(f"{position + 1}/{len(backups)} {backups[position].to_json()}", flush=True)
+    return backups
+
+
+async def verify_backup(store: BackupStore, backup: StoredBackup) -> StoredBackup:
+    """Download the backup, and return it with any damage as its problem. Raises `StoreError`."""
+    if backup.manifest is None or backup.problem:
+        return backup
+    try:
+        await verify_stored_backup(store, backup.manifest, Progress())
+    except (DamagedError, ObjectNotFoundError) as error:
+        return replace(backup, problem=str(error))
+    except StoreError as error:
+        if not is_refusal(error):
+            raise
+        return replace(backup, problem=str(error))
+    return backup
 
 
 async def _read_intact_recording(store: BackupStore, schedule: str) -> Recording:

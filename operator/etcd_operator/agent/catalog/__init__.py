@@ -1,0 +1,1 @@
+"""The programs that list a store, and select a point from it. `core.catalog` explains the design."""

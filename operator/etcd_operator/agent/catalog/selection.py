@@ -1,0 +1,63 @@
+"""Resolve a source to one backup and one revision. The pod needs only read access to the store."""
+
+import asyncio
+import os
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.continuous.timeline import locate
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.catalog import read_catalog
+from etcd_operator.agent.store.encryption import identities_for
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.selection import Point, Query, select
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
+from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode
+
+#: A target time can be more recent than the last segment. The next one is due within this period.
+NEXT_SEGMENT_TIMEOUT: Final = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
+POLL_SECONDS: Final = 3.0
+
+
+async def select_point(query: Query, store: BackupStore) -> dict[str, Any]:
+    """Return the result of `Point.to_result`, once the keys for that point are known to work. Raises `AgentError`."""
+    point = await _wait_for_point(query, store)
+    identities_for(point.base, os.environ)
+    if point.needs_replay:
+        revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)
+        point = replace(point, revision=revision, time=query.target.time or max(point.time, time or point.time))
+    return point.to_result()
+
+
+async def _wait_for_point(query: Query, store: BackupStore) -> Point:
+    while True:
+        catalog, now = await read_catalog(store), datetime.now(UTC)
+        choice = select(catalog, query, now)
+        if isinstance(choice, Point):
+            return choice
+        if choice.code != ErrorCode.TARGET_NOT_RECOVERABLE or not _may_be_recorded_soon(query, catalog, now):
+            raise AgentError(ErrorCode(choice.code), choice.message, retryable=choice.retryable)
+        await wait_for_next_segment()
+
+
+async def wait_for_next_segment() -> None:
+    print("Waiting for the recorder to store the target time.", flush=True)
+    await asyncio.sleep(POLL_SECONDS)
+
+
+def _may_be_recorded_soon(query: Query, catalog: Catalog, now: datetime) -> bool:
+    """Whether the target time has passed, and may be in a segment that the recorder has not stored yet."""
+    spans = query.part_of(catalog).recording.spans
+    time, end = query.target.time, from_milliseconds(max((span.until_ms for span in spans), default=0))
+    return time is not None and end.replace(microsecond=0) < time <= now < end + NEXT_SEGMENT_TIMEOUT
+
+
+async def main() -> dict[str, Any]:
+    """Run the query in the environment."""
+    return await select_point(TypeAdapter(Query).validate_json(os.environ[TASK_VARIABLE]), open_store(os.environ))

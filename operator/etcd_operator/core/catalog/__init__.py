@@ -1,0 +1,6 @@
+"""What a store can recover, and which point a source means.
+
+The store is the source of truth, because Kubernetes objects are lost in the same disaster as the data. `listing` has
+the catalog of a store. `timelines` groups it into histories, and `selection` chooses the point to restore. The operator
+cannot read a store, so it runs `selection` in the pod that `selection_pod` describes.
+"""

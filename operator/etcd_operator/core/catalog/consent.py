@@ -1,0 +1,40 @@
+"""Decides what the form of a source says about the user's intent."""
+
+from datetime import datetime
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import AnyRestore
+from etcd_operator.api.source import Source
+from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.problem import Problem
+
+
+def check_related(restore: AnyRestore, selection: StoreRun, cluster: EtcdCluster) -> Problem | None:
+    """Refuse data of another cluster that the user has not named. A mistyped prefix can be another tenant's.
+
+    A backup is related if it is from this EtcdCluster, from an earlier one of its name, or from the source of its data.
+    """
+    source, result = restore.spec.from_, selection.result
+    if source.store is None or source.name or not isinstance(result, Succeeded):
+        return None
+    backup, metadata = result.result, cluster.metadata
+    origin = f"{backup.get('namespace')}/{backup.get('cluster')}"
+    if origin == f"{metadata.namespace}/{metadata.name}" or backup.get("cluster_id") in cluster_lineage(cluster.status):
+        return None
+    message = (
+        f"No data was restored. Backup {backup.get('name')} is from {origin}, and unrelated to the data of EtcdCluster "
+        f"{metadata.name}. Check the store's prefix or path. To use that data, create another {restore.kind} with "
+        f"from.name {backup.get('name')} and from.revision {backup.get('replayed_revision') or backup.get('revision')}."
+    )
+    return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
+
+
+def accepted_at(source: Source, requested_at: datetime | None) -> datetime | None:
+    """Return the time until which the user has chosen this source over all other histories, or None.
+
+    A refusal gives each candidate as a name and a revision. No other form shows that the user has seen the others.
+    """
+    return requested_at if source.name and source.revision else None

@@ -1,0 +1,112 @@
+"""The catalog: the backups and segments that a store has."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Self
+
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.continuous.segments import Recording, namespace_of, timeline_of
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoredBackup:
+    """A backup in a store.
+
+    Attributes:
+        time: The start of the snapshot in RFC 3339 format. Without a manifest, the time when its file was written.
+        manifest: None if it cannot be read.
+        problem: Why the backup cannot be restored, or "" if no reason is known.
+    """
+
+    name: str
+    time: str
+    manifest: BackupManifest | None
+    problem: str = ""
+
+    def to_json(self) -> str:
+        """Serialize the backup on one line."""
+        manifest = json.loads(self.manifest.to_json()) if self.manifest else None
+        return json.dumps({"name": self.name, "time": self.time, "problem": self.problem, "manifest": manifest})
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parse the result of `to_json`."""
+        fields = json.loads(text)
+        manifest = BackupManifest.parse(json.dumps(fields["manifest"])) if fields["manifest"] else None
+        return cls(name=fields["name"], time=fields["time"], problem=fields["problem"], manifest=manifest)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Catalog:
+    """What a store has under one prefix.
+
+    Attributes:
+        backups: Sorted oldest first.
+        recordings: What the segments in each schedule's folder cover, by the name of the schedule.
+        has_unreadable_files: Further files may be the remains of a backup.
+    """
+
+    backups: tuple[StoredBackup, ...] = ()
+    recordings: Mapping[str, Recording] = field(default_factory=dict)
+    has_unreadable_files: bool = False
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the store has no backup and no segment, not even a damaged one."""
+        return not (self.backups or self.recordings or self.has_unreadable_files)
+
+    @property
+    def manifests(self) -> list[BackupManifest]:
+        """The readable manifests, oldest first."""
+        return [backup.manifest for backup in self.backups if backup.manifest]
+
+    @property
+    def bases(self) -> list[BackupManifest]:
+        """The backups that are not known to be missing, damaged or corrupt, oldest first."""
+        intact = (backup.manifest for backup in self.backups if not backup.problem)
+        return [manifest for manifest in intact if manifest and not manifest.corrupt]
+
+    @cached_property
+    def recording(self) -> Recording:
+        """What all segments cover. A replay can use those of any schedule."""
+        recordings = self.recordings.values()
+        joined = Recording().with_spans(span for recording in recordings for span in recording.spans)
+        return replace(joined, invalid=tuple(span for recording in recordings for span in recording.invalid))
+
+    def reach(self, base: BackupManifest) -> int:
+        """Return the highest revision to which a replay can advance from the backup."""
+        return self.recording.reach(timeline_of_backup(base), base.revision)
+
+    def of_schedule(self, schedule: str, cluster: str) -> Self:
+        """Return the part that concerns a schedule of the EtcdCluster "NAMESPACE/NAME".
+
+        That includes the cluster's manual backups, and those of its other schedules. A backup without a manifest is
+        included unless its name is that of another schedule.
+        """
+        own = [manifest for manifest in self.manifests if manifest.cluster_key == cluster]
+        schedules = {"", schedule, *(parse_schedule_name(manifest.name) for manifest in own)}
+        foreign_timelines = {
+            timeline_of_backup(manifest) for manifest in self.manifests if manifest.cluster_key != cluster
+        }
+
+        def is_own_backup(backup: StoredBackup) -> bool:
+            if backup.manifest:
+                return backup.manifest.cluster_key == cluster
+            return parse_schedule_name(backup.name) in schedules
+
+        def is_own_timeline(timeline: str) -> bool:
+            return namespace_of(timeline) == cluster.partition("/")[0] and timeline not in foreign_timelines
+
+        recordings = {
+            name: replace(recording, spans=tuple(span for span in recording.spans if is_own_timeline(span.timeline)))
+            for name, recording in self.recordings.items()
+            if name in schedules
+        }
+        return replace(self, backups=tuple(filter(is_own_backup, self.backups)), recordings=recordings)
+
+
+def timeline_of_backup(manifest: BackupManifest) -> str:
+    return timeline_of(manifest.namespace, manifest.cluster_id)

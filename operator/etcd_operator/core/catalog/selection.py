@@ -1,0 +1,296 @@
+"""Chooses the point to restore from a catalog. Restores, new clusters, schedules and the plugin all use `select`.
+
+The *latest* point is the newest recoverable revision of the only head (see `timelines`). If another choice could have
+data that this one lacks, `select` refuses, and names the candidates.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Any
+
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
+from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
+from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
+from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
+from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
+from etcd_operator.core.problem import sentences
+
+#: A termination message has room for this many candidates.
+MAX_CANDIDATES = 4
+#: For this long, data without a manifest is taken to be a backup that is being verified.
+MANIFEST_WAIT = timedelta(minutes=5)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Query:
+    """What the user has asked for. Without `name` and `target`, that is the latest point.
+
+    Attributes:
+        cluster: The EtcdCluster of `schedule`, or else the one that receives the data.
+        schedule: The schedule whose part of the store is searched, or "" for the whole store.
+        name: The backup to restore, or to start from if there is a target.
+        command: The start of the command that restores a candidate. If it is "", messages name the fields to set.
+    """
+
+    cluster: KnownCluster = field(default_factory=KnownCluster)
+    schedule: str = ""
+    name: str = ""
+    target: Target = field(default_factory=Target)
+    command: str = ""
+
+    def part_of(self, catalog: Catalog) -> Catalog:
+        return catalog.of_schedule(self.schedule, self.cluster.key) if self.schedule else catalog
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Point:
+    """A backup, and how far the recorded writes are replayed onto it.
+
+    Attributes:
+        revision: The revision to reach. None for a target time, whose revision only its segment shows.
+        time: The time up to which the point is known to have all writes.
+        note: What the user might not expect about this choice, or "".
+    """
+
+    base: BackupManifest
+    revision: int | None
+    time: datetime
+    note: str = ""
+
+    @property
+    def needs_replay(self) -> bool:
+        return self.revision is None or self.revision > self.base.revision
+
+    def to_result(self) -> dict[str, Any]:
+        """Return the fields for the agent's termination message."""
+        replayed_revision = self.revision if self.needs_replay else None
+        return {**self.base.to_result(), "replayed_revision": replayed_revision, "time": timestamp(self.time)}
+
+
+def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
+    """Return the point that the query means, or why there is none."""
+    if catalog.is_empty:
+        return _refuse(ErrorCode.STORE_EMPTY, "The store has no backup. Check its prefix or path.")
+    catalog = query.part_of(catalog)
+    if query.name:
+        return _select_named(catalog, query)
+    if query.target != Target():
+        return _select_target(catalog, catalog.bases, query)
+    return _select_latest(catalog, query, now)
+
+
+def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:
+    """Return the heads that have data and are not the cluster's present timeline, oldest first."""
+    heads = Timelines.of(catalog, cluster).heads()
+    return [head for head in heads if head.has_data and head.cluster_id != cluster.cluster_id]
+
+
+def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]) -> str:
+    """Describe the last point of each timeline, and how to restore it."""
+    timelines = Timelines.of(catalog, query.cluster)
+    descriptions = []
+    for head in heads[-MAX_CANDIDATES:]:
+        if point := _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None]):
+            descriptions.append(_describe_point(point, query))
+        else:
+            descriptions.append(f"Cluster ID {head.cluster_id}, until {timestamp(head.last_time)}: no usable backup.")
+    omitted = len(heads) - MAX_CANDIDATES
+    return sentences(*descriptions, f"To see {omitted} more, list the store's backups." if omitted > 0 else None)
+
+
+def _describe_point(point: Point, query: Query) -> str:
+    base = point.base
+    keys = f"{base.keys} keys" + (" and later writes" if point.needs_replay else "")
+    facts = f"{base.cluster_key} until {timestamp(point.time)}, {keys}, cluster ID {base.cluster_id}"
+    if query.command:
+        return f"{facts}: `{query.command} --from {base.name} --to {point.revision}`."
+    return f"{facts}: from.name {base.name} and from.revision {point.revision}."
+
+
+def _refuse(code: ErrorCode, *parts: str) -> Failed:
+    return Failed(code, sentences(*parts), retryable=False)
+
+
+# --- A name, a time or a revision
+
+
+def _select_named(catalog: Catalog, query: Query) -> Point | Failed:
+    backup = next((backup for backup in catalog.backups if backup.name == query.name), None)
+    if backup is None:
+        return _refuse(ErrorCode.BACKUP_NOT_FOUND, f"The store has no backup {query.name}.")
+    if backup.problem or backup.manifest is None:
+        return _refuse(ErrorCode.BACKUP_DAMAGED, f"Backup {backup.name} cannot be restored.", backup.problem)
+    base = backup.manifest
+    if query.target in (Target(), Target(revision=base.revision)):
+        return _point_at(catalog, base, base.revision)
+    if query.target.revision == catalog.reach(base):
+        return _point_at(catalog, base, query.target.revision)
+    return _select_target(catalog, [base], query)
+
+
+def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Point | Failed:
+    target, recording = query.target, catalog.recording
+    suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
+    if not suitable:
+        nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
+        return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, f"Cannot recover {target}.", nearest)
+    best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
+    if len(best) > 1:
+        bases = list(best.values())[-MAX_CANDIDATES:]
+        names = ", ".join(f"{base.name} of {base.cluster_key} (cluster ID {base.cluster_id})" for base in bases)
+        advice = "pass --from" if query.command else "set from.name"
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            f"Several histories have recorded {target}. To choose one, also {advice} with one of the backups {names}.",
+        )
+    (base,) = best.values()
+    if target.time:
+        return Point(base=base, revision=None, time=target.time)
+    return _point_at(catalog, base, target.revision or 0)
+
+
+def _suitability_as_base(base: BackupManifest) -> tuple[bool, str]:
+    """A schedule's backup is preferred to a later manual one, because it has the same encryption as the segments."""
+    return bool(parse_schedule_name(base.name)), base.started_at
+
+
+def _point_at(catalog: Catalog, base: BackupManifest, revision: int) -> Point:
+    spans = catalog.recording.of_timeline(timeline_of_backup(base))
+    ends = (from_milliseconds(span.until_ms) for span in spans if span.last_revision <= revision)
+    return Point(base=base, revision=revision, time=max((parse_timestamp(base.started_at), *ends)))
+
+
+# --- The latest point
+
+
+def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
+    timelines = Timelines.of(catalog, query.cluster)
+    heads = timelines.heads()
+    if len(heads) > 1:
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            f"The store has {len(heads)} histories, and none continues another. Choose one.",
+            describe_histories(catalog, query, heads),
+        )
+    ancestry = timelines.ancestry(heads[0]) if heads else []
+    point = _last_point(catalog, ancestry)
+    if point is None:
+        others = [timeline for timeline in timelines.all if timeline.is_stored]
+        return _refuse(
+            ErrorCode.BACKUP_NOT_FOUND,
+            "The store has no usable backup of the cluster's latest data.",
+            describe_histories(catalog, query, others) or _describe_unusable(catalog),
+        )
+    if gap := _find_gap(catalog, ancestry, point, now):
+        nearest = f"The nearest recoverable point is {_describe_point(point, query)}"
+        return replace(gap, message=sentences(gap.message, nearest))
+    if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
+        candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
+            *(_describe_point(candidate, query) for candidate in candidates),
+        )
+    if timeline_of_backup(point.base) != heads[0].name:
+        note = "The cluster was restored or recovered from this data, and the store has nothing that it wrote since."
+        return replace(point, note=note)
+    return point
+
+
+def _describe_unusable(catalog: Catalog) -> str:
+    if unusable := [backup for backup in catalog.backups if backup.problem]:
+        return f"Backup {unusable[-1].name} cannot be used. {unusable[-1].problem}"
+    return "Check its prefix or path. A safety snapshot is restored only by its name."
+
+
+def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
+    """Return the newest recoverable point of the first ancestor that has one.
+
+    A safety snapshot counts only for a parent, whose child has the data of that snapshot or later data.
+    """
+    for ancestor in ancestry:
+        included = filter(ancestor.includes, catalog.bases)
+        bases = _restorable(base for base in included if not base.safety_snapshot or ancestor is not ancestry[0])
+        if not bases:
+            continue
+        revision = ancestor.limit(catalog.reach(bases[-1]))
+        if revision == bases[-1].revision:
+            return _point_at(catalog, bases[-1], revision)
+        suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
+        return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
+    return None
+
+
+def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
+    by_name = {backup.name: backup for backup in backups}
+    return [by_name[contents.name] for contents in restorable_series(map(_contents, by_name.values()))]
+
+
+def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now: datetime) -> Failed | None:
+    """Return a refusal if the store shows later writes than the point has. The user would lose them unawares."""
+    for ancestor in ancestry:
+        has_point = ancestor.includes(point.base)
+        reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
+        if backup := _find_lost_backup(catalog, ancestor, reached):
+            cause = f"Backup {backup.name} has later writes, but cannot be used."
+            return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, cause, backup.problem)
+        recording, timeline = catalog.recording, ancestor.timeline.name
+        is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
+        if ancestor.limit(recording.last_revision(timeline)) > reached and not is_unwritten:
+            cause = "segments before it are missing or invalid" if has_point else "its segments have no usable backup"
+            return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, f"Cannot recover the latest revision, because {cause}.")
+        if has_point:
+            break
+    return _find_later_unreadable(catalog, ancestry[0].timeline.last_time, now)
+
+
+def _find_lost_backup(catalog: Catalog, ancestor: Ancestor, after_revision: int) -> StoredBackup | None:
+    """Return the last backup that was once usable. One that failed its test restore never was."""
+    for backup in reversed(catalog.backups):
+        manifest = backup.manifest
+        if manifest is None or not backup.problem or manifest.verification_error or manifest.safety_snapshot:
+            continue
+        if ancestor.includes(manifest) and manifest.revision > after_revision:
+            return backup
+    return None
+
+
+def _find_later_unreadable(catalog: Catalog, last_time: datetime, now: datetime) -> Failed | None:
+    for backup in reversed(catalog.backups):
+        if backup.manifest is None and (time := parse_timestamp(backup.time)) >= last_time:
+            message = f"Backup {backup.name} may be the latest, but cannot be used. {backup.problem}"
+            return Failed(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=abs(now - time) < MANIFEST_WAIT)
+    return None
+
+
+def _find_held(
+    catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, accepted_at: datetime | None
+) -> list[BackupManifest]:
+    """Return the earlier backups whose data the point may lack. Those that a restore has undone do not count."""
+    series = [
+        base
+        for ancestor in reversed(ancestry)
+        for base in _restorable(filter(ancestor.includes, catalog.bases))
+        if not base.safety_snapshot or base is point.base
+        if accepted_at is None or parse_timestamp(base.started_at) >= accepted_at
+    ]
+    held = {contents.name for contents in compare_backups(list(map(_contents, series)), are_related=True).held}
+    return [base for base in series if base.name in held]
+
+
+def _contents(manifest: BackupManifest) -> Contents:
+    return Contents(
+        name=manifest.name,
+        cluster_id=manifest.cluster_id,
+        keys=manifest.keys,
+        revision=manifest.revision,
+        key_ages=manifest.key_ages,
+        is_corrupt=manifest.corrupt,
+        is_confirmed=manifest.confirmed,
+        history=frozenset(manifest.history),
+    )

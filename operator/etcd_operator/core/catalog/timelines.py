@@ -1,0 +1,205 @@
+"""Groups a catalog into timelines, and finds those that nothing has superseded.
+
+A *timeline* is the history of one etcd cluster ID. Each restore, rollback and quorum recovery starts a child of the
+timeline that its data comes from. A timeline has *ended* if one of these is true:
+
+- Its EtcdCluster replaced it.
+- A child started, and the timeline has stored nothing since. Otherwise both lived on, as after a restore drill.
+- The user accepted other data of its EtcdCluster, and the timeline has stored nothing since.
+
+A timeline that has not ended is a *head*. "The latest" has a meaning only if there is one head. Revisions of different
+timelines are never compared, because the revision bump of a restore follows the clock.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Self
+
+from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import Fork, acceptances, cluster_id_entries, forks, former_cluster_ids
+from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
+from etcd_operator.core.continuous.segments import (
+    Recording,
+    cluster_id_of,
+    from_milliseconds,
+    namespace_of,
+    timeline_of,
+)
+from etcd_operator.core.kube.timestamps import parse_timestamp
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class KnownCluster:
+    """What Kubernetes still knows about the EtcdCluster whose data is wanted.
+
+    Attributes:
+        key: "NAMESPACE/NAME", or "" if there is no such cluster.
+        cluster_id: The etcd cluster ID that it has now, or "".
+        history: Entries of its restore history. The store lacks those that followed the last backup.
+    """
+
+    key: str = ""
+    cluster_id: str = ""
+    history: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, key: str, status: EtcdClusterStatus | None, accepted: Iterable[str] = ()) -> Self:
+        """`status` is None if the cluster does not exist. `accepted` has entries for the annotations on its backups."""
+        history = cluster_id_entries(status.restore_history or ()) if status else frozenset()
+        cluster_id = status.bootstrap.cluster_id if status and status.bootstrap else ""
+        return cls(key=key, cluster_id=cluster_id, history=tuple(sorted(history.union(accepted))))
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Timeline:
+    """What is known about one timeline.
+
+    Attributes:
+        cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if only segments show that the timeline existed.
+        last_time: The last second in which it is known to have existed.
+        is_stored: It has segments with writes, or a backup other than a safety snapshot.
+        has_data: One of these has a key.
+    """
+
+    name: str
+    cluster: str
+    last_time: datetime
+    is_stored: bool = True
+    has_data: bool = True
+
+    @property
+    def cluster_id(self) -> str:
+        return cluster_id_of(self.name)
+
+    def may_belong_to(self, cluster: str) -> bool:
+        """Whether the timeline can be one of the EtcdCluster "NAMESPACE/NAME"."""
+        return self.cluster == cluster if self.cluster else namespace_of(self.name) == cluster.partition("/")[0]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Ancestor:
+    """A timeline, and the last of its revisions that a descendant has. `revision` is None for all of them."""
+
+    timeline: Timeline
+    revision: int | None = None
+
+    def limit(self, revision: int) -> int:
+        return revision if self.revision is None else min(revision, self.revision)
+
+    def includes(self, backup: BackupManifest) -> bool:
+        return timeline_of_backup(backup) == self.timeline.name and (
+            self.revision is None or backup.revision <= self.revision
+        )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Timelines:
+    """The timelines of a catalog, and how they are related.
+
+    Attributes:
+        all: Sorted by `last_time`. They include children that have stored nothing yet.
+        histories: The entries of each EtcdCluster's restore history, by "NAMESPACE/NAME".
+    """
+
+    all: tuple[Timeline, ...]
+    histories: Mapping[str, frozenset[str]]
+    known: KnownCluster
+
+    @classmethod
+    def of(cls, catalog: Catalog, known: KnownCluster) -> Self:
+        """Group the catalog. `known` adds to it only if the store has backups of a cluster with that name."""
+        histories: dict[str, frozenset[str]] = {}
+        for manifest in catalog.manifests:
+            histories[manifest.cluster_key] = histories.get(manifest.cluster_key, frozenset()).union(manifest.history)
+        if known.key in histories:
+            histories[known.key] = histories[known.key].union(known.history)
+        timelines = {timeline.name: timeline for timeline in _stored_timelines(catalog)}
+        for cluster, history in histories.items():
+            for fork in forks(history):
+                name = timeline_of(cluster.partition("/")[0], fork.child)
+                unstored = Timeline(name=name, cluster=cluster, last_time=fork.time, is_stored=False, has_data=False)
+                timelines[name] = replace(timelines.get(name, unstored), cluster=cluster)
+        ordered = sorted(timelines.values(), key=lambda timeline: (timeline.last_time, timeline.name))
+        return cls(all=tuple(ordered), histories=histories, known=known)
+
+    def heads(self) -> list[Timeline]:
+        """Return the timelines that could be the latest.
+
+        A cluster that was created again and is still empty does not compete with data. Nor does a child that has stored
+        nothing, unless it has taken the place of its parent.
+        """
+        open_timelines = [timeline for timeline in self.all if not self._has_ended(timeline)]
+        heads = [timeline for timeline in open_timelines if timeline.is_stored or self._has_taken_over(timeline)]
+        return [timeline for timeline in heads if timeline.has_data or self._fork_of(timeline)] or heads[-1:]
+
+    def ancestry(self, timeline: Timeline) -> list[Ancestor]:
+        """Return the timeline, and then those that its data comes from, as far as they are known."""
+        ancestors = [Ancestor(timeline=timeline)]
+        while (fork := self._fork_of(ancestors[-1].timeline)) and (parent := self._find(fork.parent)):
+            if any(ancestor.timeline == parent for ancestor in ancestors):  # Anyone who can write to the store can lie.
+                break
+            ancestors.append(Ancestor(timeline=parent, revision=fork.revision))
+        return ancestors
+
+    def accepted_at(self, timeline: Timeline) -> datetime | None:
+        """Return the last time at which the user accepted the data of the timeline or of an ancestor."""
+        cluster_ids = {ancestor.timeline.cluster_id for ancestor in self.ancestry(timeline)}
+        choices = (choice for history in self.histories.values() for choice in acceptances(history))
+        return max((choice.time for choice in choices if choice.cluster_id in cluster_ids), default=None)
+
+    def _has_ended(self, timeline: Timeline) -> bool:
+        if (timeline.cluster_id, timeline.cluster) == (self.known.cluster_id, self.known.key):
+            return False
+        return any(self._is_ended_by(cluster, timeline) for cluster in self.histories)
+
+    def _is_ended_by(self, cluster: str, timeline: Timeline) -> bool:
+        """Whether something that the EtcdCluster `cluster` did has ended the timeline."""
+        history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
+        if is_own and timeline.cluster_id in former_cluster_ids(history):
+            return True
+        times = []
+        # For the parent's own EtcdCluster, a child with another name is a copy, and not a successor.
+        if is_own or timeline.cluster != self.known.key:
+            times += [fork.time for fork in forks(history) if fork.parent == timeline.cluster_id]
+        if is_own:
+            times += [choice.time for choice in acceptances(history) if choice.cluster_id != timeline.cluster_id]
+        return any(timeline.last_time <= time for time in times)
+
+    def _has_taken_over(self, timeline: Timeline) -> bool:
+        stored = (ancestor.timeline for ancestor in self.ancestry(timeline) if ancestor.timeline.is_stored)
+        parent = next(stored, None)
+        return parent is not None and self._has_ended(parent)
+
+    def _fork_of(self, timeline: Timeline) -> Fork | None:
+        history = self.histories.get(timeline.cluster, ())
+        return next((fork for fork in forks(history) if fork.child == timeline.cluster_id), None)
+
+    def _find(self, cluster_id: str) -> Timeline | None:
+        return next((timeline for timeline in self.all if timeline.cluster_id == cluster_id), None)
+
+
+def has_recorded_writes(recording: Recording, timeline: str) -> bool:
+    return any(span.first_revision <= span.last_revision for span in recording.of_timeline(timeline))
+
+
+def _stored_timelines(catalog: Catalog) -> Iterator[Timeline]:
+    manifests, recording = catalog.manifests, catalog.recording
+    for name in {
+        *(timeline_of_backup(manifest) for manifest in manifests),
+        *(span.timeline for span in recording.spans),
+    }:
+        backups = [manifest for manifest in manifests if timeline_of_backup(manifest) == name]
+        # A safety snapshot has the data that the user has asked to replace.
+        regular = [backup for backup in backups if not backup.safety_snapshot]
+        has_writes = has_recorded_writes(recording, name)
+        times = [parse_timestamp(backup.started_at) for backup in backups]
+        times += [from_milliseconds(span.until_ms) for span in recording.of_timeline(name)]
+        yield Timeline(
+            name=name,
+            cluster=backups[-1].cluster_key if backups else "",
+            last_time=max(times).replace(microsecond=0),
+            is_stored=has_writes or bool(regular),
+            has_data=has_writes or any(backup.keys for backup in regular),
+        )
