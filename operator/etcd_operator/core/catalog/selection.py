@@ -12,7 +12,7 @@ from typing import Any
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
-from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
+from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
 from etcd_operator.core.continuous.segments import from_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest
