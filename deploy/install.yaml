@@ -6904,6 +6904,12 @@ spec:
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         type: string
+                      revision:
+                        description: The etcd revision to recover. The recorded revisions up to this one are added
+                          to the named backup.
+                        maximum: 9007199254740992
+                        minimum: 1
+                        type: integer
                       snapshot:
                         description: A snapshot file to import, instead of a backup that this operator created.
                         properties:
@@ -8658,6 +8664,12 @@ spec:
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         type: string
+                      revision:
+                        description: The etcd revision to recover. The recorded revisions up to this one are added
+                          to the named backup.
+                        maximum: 9007199254740992
+                        minimum: 1
+                        type: integer
                       snapshot:
                         description: A snapshot file to import, instead of a backup that this operator created.
                         properties:

@@ -26,13 +26,14 @@ async def save_backup(
     name: str,
     *,
     size: int = 1,
+    database: bytes = b"",
     keys: int = 100,
     revision: int = 1000,
     age: timedelta = timedelta(),
     **task_fields: Any,
 ) -> dict[str, Any]:
-    """Save a snapshot of at least `size` random bytes, and return the agent's result."""
-    database = os.urandom(size + -size % _PAGE_BYTES)
+    """Save a snapshot of `database` or of at least `size` random bytes, and return the agent's result."""
+    database = database or os.urandom(size + -size % _PAGE_BYTES)
 
     async def blocks() -> AsyncGenerator[Block, None]:
         yield hashlib.sha256(database).digest(), 0

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import random
 import socket
 import ssl
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -13,12 +14,14 @@ import pytest
 from aiohttp import web
 
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import Relay, application
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 from integration.etcd_processes import issue_test_certificate
+from support.histories import BASE, History
 from unit.agent.backup.test_backups import SNAPSHOT, store_backup
 
 PEER_CA, UNTRUSTED_CA = (generate_ca(name, datetime.now(UTC)) for name in ("peers", "untrusted"))
@@ -33,10 +36,12 @@ def certificate(folder: Path, *, of: KeyPair = PEER_CA, trusts: KeyPair = PEER_C
 
 
 @contextlib.asynccontextmanager
-async def run_relay(store: Folder, tls: str = "", *, address: str = "127.0.0.1", port: int = 0) -> AsyncIterator[Relay]:
-    """Serve the backup `nightly` and yield a client for it."""
+async def run_relay(
+    store: Folder, tls: str = "", *, address: str = "127.0.0.1", port: int = 0, replayed: str = ""
+) -> AsyncIterator[Relay]:
+    """Serve the backup `nightly`, or `replayed` with its segments, and yield a client for it."""
     relay = Relay(token="uid", address=address, certificate=tls, host="a-0.lab.test")
-    runner = web.AppRunner(application(store, "nightly", relay.token))
+    runner = web.AppRunner(application(store, replayed or "nightly", relay.token, with_segments=bool(replayed)))
     await runner.setup()
     try:
         await web.TCPSite(runner, relay.address, port, ssl_context=relay.tls(ssl.Purpose.CLIENT_AUTH)).start()
@@ -91,10 +96,33 @@ async def test_relay_rejects_unauthorized_clients_and_other_files(tmp_path: Path
             (replace(relay, certificate=certificate(tmp_path / "a", of=UNTRUSTED_CA)), "nightly.json"),
             (replace(relay, certificate=certificate(tmp_path / "b", trusts=UNTRUSTED_CA)), "nightly.json"),
             (relay, "another.json"),
+            (relay, ""),
             (relay, "..%2Ftls%2Ftls.key"),
         ):
             with pytest.raises(StoreError):
                 await reader.get(name)
+
+
+async def test_relay_serves_only_the_segments_of_the_timeline(tmp_path: Path) -> None:
+    store, history = Folder(tmp_path / "store"), History()
+    await history.save_base(store)
+    history.write_randomly(random.Random(1), 10)
+    first = await history.save_segment(store, 2, 6)
+    second = await history.save_segment(store, 7, 11, schedule="renamed")
+    foreign = await history.save_segment(store, 2, 11, timeline="other.e1")
+    await store.put("private/file", b"")
+    target = MergeTarget(revision=11)
+    async with run_relay(store, certificate(tmp_path / "tls"), replayed=BASE) as relay:
+        result = await fetch(relay, BASE, tmp_path / "relayed.db", target=target)
+        assert result == await fetch(store, BASE, tmp_path / "direct.db", target=target)
+        assert await relay.folders() == ["auto.segments", "renamed.segments"]
+        assert [f"auto.segments/{name}" async for page in relay.scan("auto.segments") for name in page] == [first]
+        for name in (foreign, "private/", "private/file", f"..%2Fstore%2F{first}", "%2Ftmp.segments/"):
+            with pytest.raises(StoreError, match="denied"):
+                await relay.get(name)
+        await store.put(second, b"damaged")
+        with pytest.raises(AgentError, match=r"is damaged.* point is revision 6"):
+            await fetch(relay, BASE, tmp_path / "relayed.db", target=target)
 
 
 async def test_missing_backup_is_reported(tmp_path: Path) -> None:

@@ -4,24 +4,30 @@ Environment variables name the store and the backup (see `core.backup.store_acce
 of `etcdctl snapshot save`. It gets its final name only after it is verified against the backup's manifest (its metadata
 file). The file is not fsynced, because it is used immediately and the work restarts after a node crash. The termination
 message contains the manifest.
+
+With a revision, the recorded revisions up to that one are merged into the backup. The returned manifest then describes
+the merged file, which is the same in every pod.
 """
 
 import asyncio
 import contextlib
 import os
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress, served_progress
+from etcd_operator.agent.continuous.merging import MergeTarget, merge_segments
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import translate_store_errors
-from etcd_operator.agent.store.interface import Readable
+from etcd_operator.agent.store.interface import Readable, SegmentStore
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
 from etcd_operator.agent.store.stream import DamagedError
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_TLS, ErrorCode
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, SCRATCH_TLS, ErrorCode
 
 #: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods if less is free
 #: (imagefs.available<15%). An eviction does not count as a failed attempt, so the Job would fill node after node.
@@ -40,24 +46,43 @@ def check_node_space(folder: Path, snapshot_bytes: int, *, copies: int = 2) -> N
         )
 
 
-async def fetch(store: Readable, name: str, path: Path, progress: Progress | None = None) -> dict[str, Any]:
-    """Download and verify the snapshot, write it to `path`, and return its manifest. Raises `AgentError`."""
-    manifest = await restorable_manifest(store, name)
-    partial = path.with_name(f".{path.name}.partial")
-    if progress:
-        progress.begin("Downloading", manifest.snapshot_bytes)
+def requested_revision(environment: Mapping[str, str]) -> int | None:
+    """Return the revision to which the backup must be advanced, if there is one."""
+    return int(environment[REVISION_VARIABLE]) if REVISION_VARIABLE in environment else None
+
+
+async def fetch(
+    store: SegmentStore, name: str, path: Path, progress: Progress | None = None, target: MergeTarget | None = None
+) -> dict[str, Any]:
+    """Download and verify the snapshot, write it to `path`, and return its manifest. Raises `AgentError`.
+
+    If the backup already has the revision of `target`, it is the result.
+    """
+    manifest, progress = await restorable_manifest(store, name), progress or Progress()
+    downloaded, merged = path.with_name(f".{path.name}.partial"), path.with_name(f".{path.name}.merged")
     try:
-        with translate_store_errors("write", str(path)), partial.open("wb") as file:
+        with translate_store_errors("write", str(path)):
+            await _download(store, manifest, downloaded, progress)
+            result = None
+            if target and target.revision > manifest.revision:
+                result = await merge_segments(store, manifest, downloaded, merged, target, progress)
+            (merged if result else downloaded).replace(path)
+    finally:
+        downloaded.unlink(missing_ok=True)
+        merged.unlink(missing_ok=True)
+    return (result or manifest).to_result()
+
+
+async def _download(store: Readable, manifest: BackupManifest, path: Path, progress: Progress) -> None:
+    progress.begin("Downloading", manifest.snapshot_bytes)
+    try:
+        with path.open("wb") as file:
             async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
                 async for chunk in chunks:
                     await asyncio.to_thread(file.write, chunk)
-            file.flush()
-            partial.replace(path)
     except DamagedError as error:
-        raise AgentError(ErrorCode.BACKUP_DAMAGED, f"Backup {name} is damaged. {error}", retryable=False) from error
-    finally:
-        partial.unlink(missing_ok=True)
-    return manifest.to_result()
+        message = f"Backup {manifest.name} is damaged. {error}"
+        raise AgentError(ErrorCode.BACKUP_DAMAGED, message, retryable=False) from error
 
 
 async def main(path: Path) -> dict[str, Any]:

@@ -1,10 +1,10 @@
 """Server and client that relay a backup from a volume to other nodes.
 
 Most volumes can be mounted on only one node, but members run on several. One pod, the relay, therefore mounts the
-backup volume and serves it read-only over HTTP. It offers the manifest and data of one backup, or one snapshot file. It
-requires a token, and the etcd peer certificate if the members use TLS. The client verifies the data, as for any store.
-An encrypted backup stays encrypted, so the server needs no decryption key. Environment variables configure both the
-server and the client.
+backup volume and serves it read-only over HTTP. It offers the manifest and data of one backup, or one snapshot file.
+For a replay, it also offers the segments of the backup's timeline. It requires a token, and the etcd peer certificate
+if the members use TLS. The client verifies the data, as for any store. An encrypted backup stays encrypted, so the
+server needs no decryption key. Environment variables configure both the server and the client.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ import json
 import os
 import re
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -25,12 +25,15 @@ from aiohttp import web
 
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
-from etcd_operator.agent.store.interface import READ_CHUNK_BYTES, Readable
+from etcd_operator.agent.store.interface import READ_CHUNK_BYTES, SegmentStore
+from etcd_operator.agent.store.reading import stored_manifest
+from etcd_operator.agent.store.segments import recording_schedules, scan_segments
 from etcd_operator.clients.http import read_body
 from etcd_operator.clients.tls import accept_cas_like_go
 from etcd_operator.core.budget import BudgetError
+from etcd_operator.core.continuous.segments import Segment, schedule_of_folder, segment_folder, timeline_of
 from etcd_operator.core.etcd.model import bracket_ipv6
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE, REVISION_VARIABLE
 
 _MAX_METADATA_BYTES = 1024 * 1024
 _MAX_ERROR_BYTES = 4096
@@ -43,7 +46,7 @@ _REJECTED = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.EACCES)
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Relay:
-    """Connection settings for the relay's server and client. For the client, it implements `Readable`.
+    """Connection settings for the relay's server and client. For the client, it implements `SegmentStore`.
 
     `certificate` is the directory with the peer certificate, or "" without TLS. `host` is a name in that certificate.
     """
@@ -78,6 +81,21 @@ class Relay:
             return None
         except BudgetError as error:
             raise StoreError(f"The object {name} {error}.") from None
+
+    async def put(self, name: str, content: bytes) -> None:
+        raise StoreError(f"Cannot write {name}: the relay pod only reads.", retryable=False)
+
+    async def folders(self) -> Sequence[str]:
+        return [name async for page in self._read_names("") for name in page]
+
+    def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
+        return self._read_names(f"{folder}/")
+
+    async def _read_names(self, directory: str) -> AsyncGenerator[Sequence[str], None]:
+        rest = b""
+        async for part in self.read(directory):
+            *lines, rest = (rest + part).split(b"\n")
+            yield [line.decode() for line in lines]
 
     @contextlib.asynccontextmanager
     async def _request(self, name: str) -> AsyncIterator[aiohttp.ClientResponse]:
@@ -122,22 +140,32 @@ class Relay:
             await asyncio.sleep(CONNECT_RETRY_SECONDS)
 
 
-def open_source(environment: Mapping[str, str]) -> Readable:
+def open_source(environment: Mapping[str, str]) -> SegmentStore:
     """Return the relay if the environment configures one, otherwise the store. Raises `StoreError`."""
     config = environment.get(RELAY_VARIABLE)
     return Relay(**json.loads(config)) if config else open_store(environment)
 
 
-def application(store: Readable, backup: str, token: str) -> web.Application:
-    """Build the application that serves `GET /OBJECT`."""
+def application(store: SegmentStore, backup: str, token: str, *, with_segments: bool = False) -> web.Application:
+    """Build the application that serves `GET /OBJECT`.
+
+    With `with_segments`, it also serves the segments of the backup's timeline. `GET /` then lists the folders with
+    segments, and `GET /FOLDER/` lists the segments, with one name on each line.
+    """
     objects = re.compile(rf"{re.escape(backup)}(\.json|\.\w+\.db\.zst(\.age)?)?")
+
+    async def open_content(name: str) -> AsyncGenerator[bytes, None] | None:
+        if objects.fullmatch(name):
+            return store.read(name)
+        manifest = await stored_manifest(store, backup) if with_segments else None
+        return _open_recording(store, timeline_of(manifest.namespace, manifest.cluster_id), name) if manifest else None
 
     async def serve_object(request: web.Request) -> web.StreamResponse:
         name, authorization = request.match_info["name"], request.headers.get("Authorization", "")
         is_authorized = authorization.isascii() and hmac.compare_digest(authorization, f"Bearer {token}")
-        if not is_authorized or not objects.fullmatch(name):
+        if not is_authorized or (content := await open_content(name)) is None:
             raise web.HTTPForbidden(text=f"The relay pod denied access to {name}.")
-        async with contextlib.aclosing(store.read(name)) as parts:
+        async with contextlib.aclosing(content) as parts:
             try:
                 first = await anext(parts, b"")
             except ObjectNotFoundError as error:
@@ -153,12 +181,37 @@ def application(store: Readable, backup: str, token: str) -> web.Application:
         return response
 
     app = web.Application()
-    app.router.add_get("/{name:.+}", serve_object)
+    app.router.add_get("/{name:.*}", serve_object)
     return app
+
+
+def _open_recording(store: SegmentStore, timeline: str, name: str) -> AsyncGenerator[bytes, None] | None:
+    """Return a listing or a segment of the timeline, or None if the name is neither."""
+    if not name:
+        return _list_folders(store)
+    folder, _, file = name.partition("/")
+    if not (schedule := schedule_of_folder(folder)):
+        return None
+    if not file:
+        return _list_segments(store, schedule, timeline)
+    segment = Segment.parse(file)
+    return store.read(name) if segment and segment.span.timeline == timeline else None
+
+
+async def _list_folders(store: SegmentStore) -> AsyncGenerator[bytes, None]:
+    for schedule in await recording_schedules(store):
+        yield f"{segment_folder(schedule)}\n".encode()
+
+
+async def _list_segments(store: SegmentStore, schedule: str, timeline: str) -> AsyncGenerator[bytes, None]:
+    async for page in scan_segments(store, schedule, timeline):
+        if page:
+            yield "".join(f"{segment.name}\n" for segment in page).encode()
 
 
 def main() -> None:
     """Serve until SIGTERM."""
     relay = Relay(**json.loads(os.environ[RELAY_VARIABLE]))
-    app = application(open_store(os.environ), os.environ[NAME_VARIABLE], relay.token)
+    has_revision = REVISION_VARIABLE in os.environ
+    app = application(open_store(os.environ), os.environ[NAME_VARIABLE], relay.token, with_segments=has_revision)
     web.run_app(app, host=relay.address, port=relay.port, ssl_context=relay.tls(ssl.Purpose.CLIENT_AUTH))

@@ -100,7 +100,7 @@ def _describe(path: Path, quota_bytes: int) -> dict[str, Any]:
     with path.open("rb") as file:
         settings = read_settings(file)
         contents = read_contents(file)
-    check_quota(contents, quota_bytes)
+    check_quota(contents.size_bytes, contents.current_bytes, quota_bytes)
     return {
         "revision": contents.stored_revision,
         "latest_revision": max(contents.stored_revision, settings.compacted_revision, 1),  # An empty etcd is at 1.

@@ -7,7 +7,6 @@ from pathlib import Path
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION
 from etcd_operator.core.helper.protocol import ErrorCode
-from etcd_operator.core.snapshot.database import Contents
 from etcd_operator.core.snapshot.space import required_bytes
 
 _MIB = 2**20
@@ -28,17 +27,24 @@ def check_volume_space(volume: Path, snapshot_bytes: int, *, downloaded_bytes: i
         )
 
 
-def check_quota(contents: Contents, quota_bytes: int) -> None:
+def check_merged_size(volume: Path, base_bytes: int, quota_bytes: int, merged_bytes: int) -> None:
+    """Raise `AgentError` unless a merged snapshot fits beside its base, and then beside the restored database."""
+    check_quota(merged_bytes, merged_bytes, quota_bytes)
+    check_volume_space(volume, merged_bytes, downloaded_bytes=min(base_bytes, merged_bytes))
+
+
+def check_quota(size_bytes: int, current_bytes: int, quota_bytes: int) -> None:
     """Raise `AgentError` if the restored cluster would reject writes until its quota is raised.
 
     History and free pages do not count. A restore compacts the history, and the operator defragments a full database.
+    See `Contents` for the two sizes.
     """
-    if contents.size_bytes <= quota_bytes or contents.current_bytes <= FULL_QUOTA_FRACTION * quota_bytes:
+    if size_bytes <= quota_bytes or current_bytes <= FULL_QUOTA_FRACTION * quota_bytes:
         return
-    needed_mib = math.ceil(contents.current_bytes / FULL_QUOTA_FRACTION / _MIB)
+    needed_mib = math.ceil(current_bytes / FULL_QUOTA_FRACTION / _MIB)
     raise AgentError(
         ErrorCode.QUOTA_EXCEEDED,
-        f"The keys take {math.ceil(contents.current_bytes / _MIB)} MiB, which is too much for the quota of"
+        f"The keys take {math.ceil(current_bytes / _MIB)} MiB, which is too much for the quota of"
         f" {quota_bytes // _MIB} MiB. In the EtcdCluster, set spec.options.quotaBackendBytes to more than"
         f" {needed_mib}Mi.",
         retryable=False,

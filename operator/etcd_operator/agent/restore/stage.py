@@ -9,6 +9,8 @@ import asyncio
 import json
 import os
 import shutil
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,16 +18,18 @@ from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress, served_progress
+from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.datadir.alarms import read_fences
 from etcd_operator.agent.datadir.clean import check_directory_id, check_not_in_use
 from etcd_operator.agent.datadir.commit import commit_all
-from etcd_operator.agent.restore.fetch import fetch
+from etcd_operator.agent.restore.fetch import fetch, requested_revision
 from etcd_operator.agent.restore.relay import open_source
 from etcd_operator.agent.restore.snapshot_file import import_snapshot
-from etcd_operator.agent.restore.space import check_quota, check_volume_space
+from etcd_operator.agent.restore.space import check_merged_size, check_quota, check_volume_space
 from etcd_operator.agent.store.errors import ObjectNotFoundError
 from etcd_operator.agent.store.interface import Readable
 from etcd_operator.agent.store.reading import stored_manifest
+from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions
 from etcd_operator.core.snapshot.database import read_contents, read_settings
@@ -74,6 +78,7 @@ async def download_snapshot(
     """
     path = prepare(volume, name) / "snapshot.db"
     store, backup = open_source(os.environ), os.environ[NAME_VARIABLE]
+    revision = requested_revision(os.environ)
     async with served_progress() as progress:
         manifest = None if IMPORT_VARIABLE in os.environ else await stored_manifest(store, backup)
         while manifest is None and wait:
@@ -84,11 +89,19 @@ async def download_snapshot(
             if max_revision is not None and result["revision"] > max_revision:
                 path.unlink()
             return result
-        if max_revision is not None and manifest.revision > max_revision:
-            return manifest.to_result()
+        if max_revision is not None and max(manifest.revision, revision or 0) > max_revision:
+            return _advanced(manifest, revision or 0).to_result()
         check_volume_space(volume, manifest.snapshot_bytes)
-        result = await fetch(store, backup, path, progress)
+        check_size = partial(check_merged_size, volume, manifest.snapshot_bytes, quota_bytes)
+        target = MergeTarget(revision=revision, check_size=check_size) if revision else None
+        result = await fetch(store, backup, path, progress, target)
         return result | await asyncio.to_thread(_check_backup, path, quota_bytes)
+
+
+def _advanced(manifest: BackupManifest, revision: int) -> BackupManifest:
+    """Return the manifest with the revisions that the snapshot will have after a merge."""
+    latest_revision = max(manifest.latest_revision, revision)
+    return replace(manifest, revision=max(manifest.revision, revision), latest_revision=latest_revision)
 
 
 async def _import(store: Readable, name: str, path: Path, quota_bytes: int, progress: Progress) -> dict[str, Any]:
@@ -112,7 +125,8 @@ def _check_backup(path: Path, quota_bytes: int) -> dict[str, Any]:
     try:
         with path.open("rb") as file:
             if path.stat().st_size > quota_bytes:
-                check_quota(read_contents(file), quota_bytes)
+                contents = read_contents(file)
+                check_quota(contents.size_bytes, contents.current_bytes, quota_bytes)
             return {"auth_enabled": read_settings(file).is_auth_enabled}
     except InvalidSnapshotError:
         return {}  # These are the bytes that etcd sent, so etcdutl decides whether they can be restored.

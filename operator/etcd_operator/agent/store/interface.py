@@ -25,7 +25,23 @@ class Readable(Protocol):
         ...
 
 
-class BackupStore(Readable, Protocol):
+class SegmentStore(Readable, Protocol):
+    """What a replay needs. It uses `put` only to mark a damaged segment, and works without that permission."""
+
+    async def put(self, name: str, content: bytes) -> None:
+        """Write a small object."""
+        ...
+
+    async def folders(self) -> Sequence[str]:
+        """Return the names of the subdirectories."""
+        ...
+
+    def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
+        """Yield the names of the objects in a subdirectory, without its name. Memory holds one page at a time."""
+        ...
+
+
+class BackupStore(SegmentStore, Protocol):
     """Read and write access to backups. Every method can raise `StoreError`."""
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
@@ -34,10 +50,6 @@ class BackupStore(Readable, Protocol):
         Raises:
             ChecksumRejectedError: The content was consumed. Another call with new content may succeed.
         """
-        ...
-
-    async def put(self, name: str, content: bytes) -> None:
-        """Write a small object."""
         ...
 
     async def create(self, name: str, content: bytes) -> bool:
@@ -58,12 +70,4 @@ class BackupStore(Readable, Protocol):
 
     async def list(self) -> dict[str, datetime]:
         """Return the modification time of each object by name. Objects in subdirectories are omitted."""
-        ...
-
-    async def folders(self) -> Sequence[str]:
-        """Return the names of the subdirectories."""
-        ...
-
-    def scan(self, folder: str) -> AsyncGenerator[Sequence[str], None]:
-        """Yield the names of the objects in a subdirectory, without its name. Memory holds one page at a time."""
         ...

@@ -2,16 +2,16 @@
 
 from collections.abc import AsyncIterator, Sequence
 
-from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.core.continuous.segments import Recording, Segment, schedule_of_folder, segment_folder
 
 
-async def recording_schedules(store: BackupStore) -> list[str]:
+async def recording_schedules(store: SegmentStore) -> list[str]:
     """Return the names of the schedules that have a folder of segments. Raises `StoreError`."""
     return sorted(filter(None, map(schedule_of_folder, await store.folders())))
 
 
-async def read_recording(store: BackupStore, schedule: str) -> Recording:
+async def read_recording(store: SegmentStore, schedule: str) -> Recording:
     """Summarize the schedule's segments. Raises `StoreError`."""
     recording = Recording()
     async for names in store.scan(segment_folder(schedule)):
@@ -19,14 +19,14 @@ async def read_recording(store: BackupStore, schedule: str) -> Recording:
     return recording
 
 
-async def scan_segments(store: BackupStore, schedule: str, timeline: str) -> AsyncIterator[Sequence[Segment]]:
+async def scan_segments(store: SegmentStore, schedule: str, timeline: str) -> AsyncIterator[Sequence[Segment]]:
     """Yield the segments of a timeline in pages. Raises `StoreError`."""
     async for names in store.scan(segment_folder(schedule)):
         segments = filter(None, map(Segment.parse, names))
         yield [segment for segment in segments if segment.span.timeline == timeline]
 
 
-async def read_segment(store: BackupStore, schedule: str, segment: Segment) -> bytes:
+async def read_segment(store: SegmentStore, schedule: str, segment: Segment) -> bytes:
     """Return the content as it is stored. Raises `StoreError`."""
     return b"".join([chunk async for chunk in store.read(stored_name(schedule, segment.name))])
 

@@ -17,6 +17,7 @@ from etcd_operator.core.helper.protocol import (
     IMPORT_VARIABLE,
     NAME_VARIABLE,
     PROXY_CREDENTIALS_VARIABLE,
+    REVISION_VARIABLE,
     STORE_VARIABLE,
     ImportOptions,
     data_name,
@@ -103,6 +104,13 @@ def with_import(access: StoreAccess, snapshot: SnapshotFile) -> StoreAccess:
     """Tell the agent that the backup name in `access` is the path of a snapshot file, and how to verify the file."""
     options = ImportOptions(sha256=snapshot.sha256, allow_missing_checksum=snapshot.allow_missing_checksum)
     return replace(access, env=(*access.env, {"name": IMPORT_VARIABLE, "value": json.dumps(asdict(options))}))
+
+
+def with_revision(access: StoreAccess, revision: int | None) -> StoreAccess:
+    """Tell the agent to merge the recorded revisions up to `revision`, if any, into the backup in `access`."""
+    if revision is None:
+        return access
+    return replace(access, env=(*access.env, {"name": REVISION_VARIABLE, "value": str(revision)}))
 
 
 def _access(store: Store) -> StoreAccess:

@@ -22,6 +22,8 @@ STAGING_SUFFIX: Final = ".staging"
 #: kind-specific settings), and the name of the backup in that store.
 STORE_VARIABLE: Final = "BACKUP_STORE"
 NAME_VARIABLE: Final = "BACKUP_NAME"
+#: If it is set, the recorded revisions up to this one are merged into the backup.
+REVISION_VARIABLE: Final = "BACKUP_REVISION"
 #: Where a pod has the files of the store's `credentialsRef`, if it needs them.
 CREDENTIALS_PATH: Final = "/store/credentials"
 #: The login for the store's proxy, as USER:PASSWORD. It has the name of its key in the user's Secret.
@@ -57,8 +59,8 @@ LEASES_PORT: Final = 8084
 
 #: What an agent is doing. Opening checks the store, and Connecting probes the members.
 Phase = Literal[
-    "Opening", "Connecting", "Saving", "Verifying", "Downloading", "Reading", "Collecting", "Replaying",
-    "Defragmenting", "Comparing", "Writing",
+    "Opening", "Connecting", "Saving", "Verifying", "Downloading", "Reading", "Indexing", "Collecting", "Merging",
+    "Replaying", "Defragmenting", "Comparing", "Writing",
 ]  # fmt: skip
 
 

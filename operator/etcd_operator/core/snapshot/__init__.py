@@ -1,1 +1,1 @@
-"""Reads etcd snapshots from files that the caller has opened. All content is untrusted."""
+"""Reads and writes etcd snapshots in files that the caller has opened. All content is untrusted."""

@@ -12,18 +12,18 @@ from typing import BinaryIO, Final, NamedTuple
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError, damaged
 
 #: Page ID, flags, number of elements, and number of overflow pages.
-_PAGE: Final = struct.Struct("<QHHI")
+PAGE_HEADER: Final = struct.Struct("<QHHI")
 #: Magic, format version, page size, flags, root page, sequence, freelist page, page count, transaction ID, checksum.
-_META: Final = struct.Struct("<IIIIQQQQQQ")
+META: Final = struct.Struct("<IIIIQQQQQQ")
 #: Offset of the key from the element, key size, and child page.
-_BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
+BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
 #: Flags, offset of the key from the element, key size, and value size.
-_LEAF_ELEMENT: Final = struct.Struct("<IIII")
+LEAF_ELEMENT: Final = struct.Struct("<IIII")
 #: Root page and sequence. If the root page is 0, the bucket's only page follows.
-_BUCKET: Final = struct.Struct("<QQ")
-_MAGIC_AND_VERSION: Final = struct.pack("<II", 0xED0CDAED, 2)
-_BRANCH_PAGE, _LEAF_PAGE, _BUCKET_ENTRY = 1, 2, 1
-_META_PAGES: Final = 2
+BUCKET_HEADER: Final = struct.Struct("<QQ")
+MAGIC_AND_VERSION: Final = struct.pack("<II", 0xED0CDAED, 2)
+BRANCH_PAGE, LEAF_PAGE, BUCKET_ENTRY = 1, 2, 1
+META_PAGES: Final = 2
 #: bbolt uses the page size of the machine that created the file.
 _PAGE_SIZES: Final = (4096, 8192, 16384, 32768, 65536)
 _MAX_KEY_BYTES: Final = 32768
@@ -31,7 +31,7 @@ _MAX_KEY_BYTES: Final = 32768
 #: fits into etcd's default request size.
 MAX_READ_BYTES: Final = 2 * 1024 * 1024
 #: How much of the file `parse_header` needs.
-HEADER_BYTES: Final = _META_PAGES * max(_PAGE_SIZES)
+HEADER_BYTES: Final = META_PAGES * max(_PAGE_SIZES)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -65,7 +65,7 @@ class Entry(NamedTuple):
 
 def is_bbolt(head: bytes) -> bool:
     """Return whether the start of a file is that of a bbolt database."""
-    return head.startswith(_MAGIC_AND_VERSION, _PAGE.size)
+    return head.startswith(MAGIC_AND_VERSION, PAGE_HEADER.size)
 
 
 def parse_header(head: bytes) -> Header:
@@ -79,17 +79,18 @@ def parse_header(head: bytes) -> Header:
 
 
 def _parse_meta(page: bytes) -> Header | None:
-    if len(page) < _PAGE.size + _META.size or not is_bbolt(page):
+    if len(page) < PAGE_HEADER.size + META.size or not is_bbolt(page):
         return None
-    _, _, page_bytes, _, root_page, _, _, page_count, transaction, checksum = _META.unpack_from(page, _PAGE.size)
-    if checksum != _fnv1a(page[_PAGE.size : _PAGE.size + _META.size - 8]):
+    _, _, page_bytes, _, root_page, _, _, page_count, transaction, checksum = META.unpack_from(page, PAGE_HEADER.size)
+    if checksum != fnv1a(page[PAGE_HEADER.size : PAGE_HEADER.size + META.size - 8]):
         return None
-    if page_bytes not in _PAGE_SIZES or page_count <= _META_PAGES:
+    if page_bytes not in _PAGE_SIZES or page_count <= META_PAGES:
         return None
     return Header(page_bytes=page_bytes, page_count=page_count, root_page=root_page, transaction=transaction)
 
 
-def _fnv1a(data: bytes) -> int:
+def fnv1a(data: bytes) -> int:
+    """Return the checksum of a meta page."""
     value = 0xCBF29CE484222325
     for byte in data:
         value = (value ^ byte) * 0x100000001B3 % 2**64
@@ -106,7 +107,7 @@ class Database:
         if file.seek(0, 2) < self.header.size_bytes:
             raise damaged("The database is truncated.")
         self._is_visited = bytearray(self.header.page_count)
-        self._visited_pages = _META_PAGES
+        self._visited_pages = META_PAGES
 
     @property
     def visited_bytes(self) -> int:
@@ -116,14 +117,24 @@ class Database:
     def buckets(self) -> Iterator[tuple[bytes, Iterator[Entry]]]:
         """Yield the name of each bucket, and an iterator over its entries in the order of their keys."""
         for entry in self._walk(self.header.root_page):
-            if not entry.is_bucket or len(entry.value) < _BUCKET.size:
+            if not entry.is_bucket or len(entry.value) < BUCKET_HEADER.size:
                 raise _corrupt()
-            root_page, _ = _BUCKET.unpack_from(entry.value)
+            root_page, _ = BUCKET_HEADER.unpack_from(entry.value)
             if root_page:
                 yield entry.key, self._walk(root_page)
             else:
-                page = entry.value[_BUCKET.size :]
-                yield entry.key, self._leaf_entries(page, offset=entry.value_start + _BUCKET.size, size_bytes=len(page))
+                page = entry.value[BUCKET_HEADER.size :]
+                yield (
+                    entry.key,
+                    self._leaf_entries(page, offset=entry.value_start + BUCKET_HEADER.size, size_bytes=len(page)),
+                )
+
+    def read_value(self, entry: Entry) -> bytes:
+        """Return the complete value of an entry, however large it is."""
+        if len(entry.value) == entry.value_end - entry.value_start:
+            return entry.value
+        self._file.seek(entry.value_start)
+        return self._file.read(entry.value_end - entry.value_start)
 
     def _walk(self, root_page: int) -> Iterator[Entry]:
         self._visit(root_page)
@@ -131,8 +142,8 @@ class Database:
         while pending:
             page_id = pending.pop()
             page, size_bytes = self._read_page(page_id)
-            if _PAGE.unpack_from(page)[1] == _BRANCH_PAGE:
-                for _, _, child in reversed(list(_BRANCH_ELEMENT.iter_unpack(_elements(page)))):
+            if PAGE_HEADER.unpack_from(page)[1] == BRANCH_PAGE:
+                for _, _, child in reversed(list(BRANCH_ELEMENT.iter_unpack(_elements(page)))):
                     self._visit(child)
                     pending.append(child)
                 continue
@@ -143,7 +154,7 @@ class Database:
                 yield entry
 
     def _visit(self, page_id: int) -> None:
-        if not _META_PAGES <= page_id < self.header.page_count or self._is_visited[page_id]:
+        if not META_PAGES <= page_id < self.header.page_count or self._is_visited[page_id]:
             raise _corrupt()
         self._is_visited[page_id] = True
         self._visited_pages += 1
@@ -153,7 +164,7 @@ class Database:
         page_bytes = self.header.page_bytes
         self._file.seek(page_id * page_bytes)
         page = self._file.read(page_bytes)
-        stored_id, _, _, overflow = _PAGE.unpack_from(page)
+        stored_id, _, _, overflow = PAGE_HEADER.unpack_from(page)
         if stored_id != page_id:
             raise _corrupt()
         for overflow_id in range(page_id + 1, page_id + 1 + overflow):
@@ -164,12 +175,12 @@ class Database:
 
     def _leaf_entries(self, page: bytes, *, offset: int, size_bytes: int) -> Iterator[Entry]:
         """Yield the entries of the leaf at `offset` in the file. `page` may hold only the start of its `size_bytes`."""
-        if len(page) < _PAGE.size or _PAGE.unpack_from(page)[1] != _LEAF_PAGE:
+        if len(page) < PAGE_HEADER.size or PAGE_HEADER.unpack_from(page)[1] != LEAF_PAGE:
             raise _corrupt()
         elements = _elements(page)
-        previous_end = _PAGE.size + len(elements)
-        for index, (flags, position, key_bytes, value_bytes) in enumerate(_LEAF_ELEMENT.iter_unpack(elements)):
-            start = _PAGE.size + index * _LEAF_ELEMENT.size + position
+        previous_end = PAGE_HEADER.size + len(elements)
+        for index, (flags, position, key_bytes, value_bytes) in enumerate(LEAF_ELEMENT.iter_unpack(elements)):
+            start = PAGE_HEADER.size + index * LEAF_ELEMENT.size + position
             end = start + key_bytes + value_bytes
             if start < previous_end or end > size_bytes or key_bytes > _MAX_KEY_BYTES:
                 raise _corrupt()
@@ -179,17 +190,17 @@ class Database:
             if len(content) < wanted_bytes:
                 self._file.seek(offset + start)
                 content = self._file.read(wanted_bytes)
-            entry_bytes = _LEAF_ELEMENT.size + key_bytes + value_bytes
+            entry_bytes = LEAF_ELEMENT.size + key_bytes + value_bytes
             key, value = content[:key_bytes], content[key_bytes:]
-            yield Entry(key, value, entry_bytes, flags == _BUCKET_ENTRY, offset + end - value_bytes, offset + end)
+            yield Entry(key, value, entry_bytes, flags == BUCKET_ENTRY, offset + end - value_bytes, offset + end)
 
 
 def _elements(page: bytes) -> bytes:
     """Return the array that follows the page header. Branch and leaf elements have the same size."""
-    end = _PAGE.size + _PAGE.unpack_from(page)[2] * _LEAF_ELEMENT.size
+    end = PAGE_HEADER.size + PAGE_HEADER.unpack_from(page)[2] * LEAF_ELEMENT.size
     if end > len(page):
         raise _corrupt()
-    return page[_PAGE.size : end]
+    return page[PAGE_HEADER.size : end]
 
 
 def _corrupt() -> InvalidSnapshotError:

@@ -18,7 +18,7 @@ MAX_COUNTED_REVISIONS: Final = 8_000_000
 _GROUPS: Final = 256
 #: The name of an entry in the bucket `key` is its revision: 8 bytes for the main revision, "_", and 8 bytes for the sub
 #: revision. The name of a deletion has one more byte.
-_REVISION_BYTES: Final = 17
+REVISION_BYTES: Final = 17
 #: A restore raises the revision (`core.backup.revision_bump`), and the result must fit into etcd's 64-bit integer.
 _MAX_REVISION: Final = 2**62
 #: The protobuf tag of KeyValue.key, which is the first field.
@@ -96,7 +96,7 @@ def read_contents(file: BinaryIO) -> Contents:
     for name, entries in database.buckets():
         for entry in entries:
             if name == b"key":
-                history.add(entry)
+                history.add(entry, database.read_value(entry))
     keys, current_bytes = None, database.visited_bytes
     if history.count <= MAX_COUNTED_REVISIONS:
         keys, key_bytes = 0, 0
@@ -123,7 +123,7 @@ def read_writes(database: Database) -> Iterator[tuple[bytes, bool, Entry]]:
         for entry in entries:
             # An earlier revision bump leaves an entry without a value.
             if name == b"key" and entry.value:
-                yield _key_of(entry.value), len(entry.key) > _REVISION_BYTES, entry
+                yield _key_of(entry.value), len(entry.key) > REVISION_BYTES, entry
 
 
 class CurrentKeys(Mapping[bytes, KeyValue]):
@@ -181,16 +181,16 @@ class _History:
         self.fingerprint = 0
         self._groups = [(array("q"), array("I")) for _ in range(_GROUPS)]
 
-    def add(self, entry: Entry) -> None:
-        if len(entry.key) not in (_REVISION_BYTES, _REVISION_BYTES + 1):
+    def add(self, entry: Entry, value: bytes) -> None:
+        if len(entry.key) not in (REVISION_BYTES, REVISION_BYTES + 1):
             raise damaged("The database has an invalid revision.")
         self.count += 1
         self.total_bytes += entry.size_bytes
-        is_deletion = len(entry.key) > _REVISION_BYTES
+        is_deletion = len(entry.key) > REVISION_BYTES
         if entry.key[:8] != self.last_name[:8]:
             self.fingerprint = 0
         if not is_deletion:
-            self.fingerprint = zlib.crc32(entry.value, self.fingerprint)
+            self.fingerprint = zlib.crc32(value, self.fingerprint)
         self.last_name = entry.key
         # An earlier revision bump leaves an entry without a value.
         if entry.value and self.count <= MAX_COUNTED_REVISIONS:

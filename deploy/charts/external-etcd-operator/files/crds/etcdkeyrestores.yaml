@@ -967,6 +967,12 @@ spec:
 
                                 Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
                               type: boolean
+                        revision:
+                          description: The etcd revision to recover. The recorded revisions up to this one are added
+                            to the named backup.
+                          type: integer
+                          minimum: 1
+                          maximum: 9007199254740992
                     time:
                       description: Time when the backup was taken, if known.
                       type: string

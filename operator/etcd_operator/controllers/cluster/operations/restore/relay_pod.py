@@ -10,7 +10,7 @@ import json
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.cluster.operations.common.volume_pod import helper_metadata
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
-from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access, with_revision
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings
@@ -23,7 +23,7 @@ _CERTIFICATE_PATH = "/tls/peer"
 
 def relay_pod(applied: AppliedCluster, location: BackupLocation, *, image: str, directory_id: str) -> Manifest:
     """Build the relay pod, with the same user and node placement as the pods that write backups."""
-    store = store_access(location.store, location.stored_name)
+    store = with_revision(store_access(location.store, location.stored_name), location.revision)
     relay = _access(applied, address="$(POD_IP)", token="$(POD_UID)")
     pod_env = [
         {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}

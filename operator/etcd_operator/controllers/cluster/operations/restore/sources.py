@@ -30,7 +30,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.core.backup.restorable import version_problem
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
-from etcd_operator.core.backup.store_access import with_identity, with_import
+from etcd_operator.core.backup.store_access import with_identity, with_import, with_revision
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
@@ -101,6 +101,7 @@ class Backup(DataSource):
         access = backup_access(state, location)
         if access is None:
             return create_relay(state, restore, location)
+        access = with_revision(access, location.revision)
         if decryption:
             access = with_identity(access, decryption.identity_ref.name)
         if location.snapshot:

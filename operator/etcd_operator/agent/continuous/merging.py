@@ -1,0 +1,212 @@
+"""Merges the stored segments into a downloaded base. `core.snapshot.merge` explains the two passes.
+
+Each pass streams the segments from the store, so they take no space on the disk. The first one finds everything that
+can be wrong with them.
+"""
+
+import asyncio
+import contextlib
+import errno
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import BinaryIO
+
+from aetcd import rpc
+from google.protobuf.message import DecodeError
+
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.continuous.codec import Record, read_records
+from etcd_operator.agent.continuous.timeline import StoredSegment, Timeline, Unusable
+from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.interface import SegmentStore
+from etcd_operator.agent.store.stream import DamagedError
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Write
+
+_WRITE_BUFFER_BYTES = 2**20
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MergeTarget:
+    """The snapshot to build.
+
+    Attributes:
+        compaction: The revision at which its history begins, -1 for that of the base, or None to keep no history.
+        check_size: Receives its size before it is written, while the base is on the disk. It can raise `AgentError`.
+    """
+
+    revision: int
+    compaction: int | None = None
+    check_size: Callable[[int], None] = lambda size_bytes: None
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """The revisions that the first pass took from a segment, and the indexes of their writes."""
+
+    stored: StoredSegment
+    revisions: range
+    writes: range
+
+
+async def merge_segments(
+    store: SegmentStore, manifest: BackupManifest, base: Path, output: Path, target: MergeTarget, progress: Progress
+) -> BackupManifest | None:
+    """Write the snapshot to `output` and describe it. Return None if the base already has the revision.
+
+    Raises:
+        AgentError: The input is unusable, or the result does not fit.
+        OSError: A file cannot be read or written.
+    """
+    try:
+        with base.open("rb") as base_file:
+            return await _merge(store, manifest, base_file, output, target, progress)
+    except InvalidSnapshotError as error:
+        message = f"Cannot replay revisions on backup {manifest.name}. {error} {_describe_base_point(manifest)}"
+        raise AgentError(error.code, message, retryable=False) from error
+    except DivergedError as error:
+        cause = f"Revision {error.revision} does not continue the history of backup {manifest.name}."
+        raise AgentError(
+            ErrorCode.SEGMENT_DAMAGED, f"{cause} {_describe_base_point(manifest)}", retryable=False
+        ) from None
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        raise _does_not_fit("The disk became full during the replay. Free or add space.", manifest) from error
+    except AgentError as error:
+        if error.code is not ErrorCode.INSUFFICIENT_SPACE:
+            raise
+        raise _does_not_fit(str(error), manifest) from error
+
+
+def _does_not_fit(cause: str, manifest: BackupManifest) -> AgentError:
+    return AgentError(ErrorCode.INSUFFICIENT_SPACE, f"{cause} {_describe_base_point(manifest)}")
+
+
+async def _merge(
+    store: SegmentStore, manifest: BackupManifest, base: BinaryIO, output: Path, target: MergeTarget, progress: Progress
+) -> BackupManifest | None:
+    progress.begin("Indexing")
+    compaction = target.revision if target.compaction is None else target.compaction
+    planner = await asyncio.to_thread(MergePlanner, base, compaction=compaction, on_progress=progress.update)
+    if planner.revision >= target.revision:
+        return None
+    timeline = await Timeline.of_base(store, manifest)
+    parts = await _plan_segments(planner, timeline, target.revision, progress)
+    plan = await asyncio.to_thread(planner.finish)
+    target.check_size(await asyncio.to_thread(plan.measure))
+    with output.open("w+b", buffering=_WRITE_BUFFER_BYTES) as file:
+        sha256 = await _write(plan, base, timeline, parts, file, progress)
+        size_bytes = file.tell()
+    return replace(
+        manifest,
+        revision=plan.revision,
+        latest_revision=plan.revision,
+        compacted_revision=plan.compacted_revision,
+        keys=plan.keys,
+        snapshot_bytes=size_bytes,
+        snapshot_sha256=sha256,
+        key_ages=None,
+        hash=None,
+    )
+
+
+def _describe_base_point(manifest: BackupManifest) -> str:
+    """Name what remains possible if no revision can be added to the base."""
+    return f"The nearest recoverable point is backup {manifest.name} itself, at revision {manifest.revision}."
+
+
+async def _plan_segments(planner: MergePlanner, timeline: Timeline, until: int, progress: Progress) -> list[_Part]:
+    """Add the revisions up to `until`. Of overlapping segments, any intact one will do."""
+    start, fingerprint = planner.revision, planner.base_fingerprint
+    needed = [
+        stored
+        for stored in timeline.segments
+        if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
+    ]
+
+    def add_records(stored: StoredSegment, content: bytes) -> Unusable | None:
+        nonlocal fingerprint
+        try:
+            for record in _records_in(range(planner.revision + 1, until + 1), stored, content):
+                if record.change.previous_fingerprint != fingerprint:
+                    return Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
+                planner.add(record.change.revision, _decode_writes(record))
+                fingerprint = record.change.fingerprint
+        except DamagedError as error:
+            return timeline.note_damage(stored, error)
+        return None
+
+    parts: list[_Part] = []
+    problem: Unusable | None = None
+    progress.begin("Collecting", until - start)
+    async with contextlib.aclosing(timeline.download_each(needed)) as contents:
+        for stored in needed:
+            revision, write_count = planner.revision, planner.write_count
+            if revision == until or stored.span.first_revision > revision + 1:
+                break
+            content = await anext(contents)
+            if stored.span.last_revision <= revision:
+                continue
+            problem = (
+                content if isinstance(content, Unusable) else await asyncio.to_thread(add_records, stored, content)
+            )
+            parts.append(
+                _Part(stored, range(revision + 1, planner.revision + 1), range(write_count, planner.write_count))
+            )
+            progress.done = planner.revision - start
+    if planner.revision < until:
+        raise await timeline.give_up(problem, planner.revision)
+    return parts
+
+
+async def _write(
+    plan: MergePlan, base: BinaryIO, timeline: Timeline, parts: list[_Part], file: BinaryIO, progress: Progress
+) -> str:
+    """Run the second pass, and return the file's digest. Segments whose writes are all overwritten are not read."""
+    progress.begin("Merging")
+    writer = MergeWriter(plan, file)
+    await asyncio.to_thread(writer.copy_base, base, progress.update)
+    needed = [part for part in parts if plan.keeps_any(part.writes)]
+    async with contextlib.aclosing(timeline.download_each([part.stored for part in needed])) as contents:
+        for part in needed:
+            content = await anext(contents)
+            if isinstance(content, Unusable):
+                raise StoreError(f"The store changed during the replay. {content.cause}")
+            records = _records_in(part.revisions, part.stored, content)
+            revisions = ((record.change.revision, _decode_writes(record)) for record in records)
+            await asyncio.to_thread(writer.copy_revisions, part.writes.start, revisions)
+            progress.update(part.writes.stop, len(plan.entry_sizes))
+    return await asyncio.to_thread(writer.finish)
+
+
+def _records_in(revisions: range, stored: StoredSegment, content: bytes) -> Iterator[Record]:
+    """Yield these revisions, and decode nothing after them. Raises `DamagedError`."""
+    for record in read_records(stored.span, content):
+        if record.change.revision >= revisions.start:
+            yield record
+        if record.change.revision == revisions[-1]:
+            return
+
+
+def _decode_writes(record: Record) -> list[Write]:
+    """Return the events as etcd stored them. Raises `DamagedError`."""
+    revision, writes = record.change.revision, []
+    try:
+        for event in rpc.WatchResponse.FromString(record.change.events).events:
+            pair = event.kv
+            if pair.mod_revision != revision:
+                raise DamagedError(f"Revision {revision} has an event of another revision.")
+            if event.type:
+                writes.append(Write.deletion(pair.key))
+            else:
+                lease = pair.lease
+                ttl = record.lease_ttls[lease] if lease else 0
+                writes.append(Write(pair.key, pair.SerializeToString(), pair.version, lease, ttl))
+    except (DecodeError, KeyError):
+        raise DamagedError(f"Revision {revision} cannot be decoded.") from None
+    return writes

@@ -1,0 +1,193 @@
+"""Reads the segments that follow a base, in the folders of all schedules."""
+
+import asyncio
+import contextlib
+import os
+from collections import deque
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final, NamedTuple, Self
+
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.continuous.codec import decrypt, read_records
+from etcd_operator.agent.store.encryption import mounted_identities
+from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
+from etcd_operator.agent.store.interface import SegmentStore
+from etcd_operator.agent.store.segments import read_segment, recording_schedules, scan_segments, stored_name
+from etcd_operator.agent.store.stream import DamagedError
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.continuous.segments import (
+    Recording,
+    Segment,
+    Span,
+    from_milliseconds,
+    timeline_of,
+    to_milliseconds,
+)
+from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.kube.timestamps import timestamp
+
+#: Each download holds a segment of up to `MAX_SEGMENT_BYTES` in memory.
+MAX_CONCURRENT_DOWNLOADS: Final = 4
+_MARKER_TIMEOUT_SECONDS: Final = 20.0
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSegment:
+    """A segment in the folder of a schedule."""
+
+    schedule: str
+    segment: Segment
+
+    @property
+    def span(self) -> Span:
+        return self.segment.span
+
+    def __str__(self) -> str:
+        return stored_name(self.schedule, self.segment.name)
+
+
+class Unusable(NamedTuple):
+    """Why a segment cannot be replayed, as a sentence."""
+
+    cause: str
+
+
+class Timeline:
+    """The segments of a base's timeline that do not end before it. All methods can raise `AgentError`."""
+
+    def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment]) -> None:
+        self._store = store
+        self._identities, _ = mounted_identities(os.environ)
+        self._damaged: list[StoredSegment] = []
+        #: The order does not depend on the listing, so that all members choose the same ones.
+        self.segments = sorted(segments, key=lambda stored: (stored.segment.name, stored.schedule))
+
+    @classmethod
+    async def of_base(cls, store: SegmentStore, base: BackupManifest) -> Self:
+        """List the store."""
+        segments: list[StoredSegment] = []
+        for schedule in await recording_schedules(store):
+            async for page in scan_segments(store, schedule, timeline_of(base.namespace, base.cluster_id)):
+                segments += (StoredSegment(schedule, item) for item in page if item.span.last_revision >= base.revision)
+        return cls(store, segments)
+
+    async def download(self, stored: StoredSegment) -> bytes | Unusable:
+        """Return the input for `read_records`."""
+        try:
+            content = await read_segment(self._store, stored.schedule, stored.segment)
+            return decrypt(stored.segment, content, self._identities)
+        except ObjectNotFoundError:
+            return Unusable(f"Segment {stored} was deleted.")
+        except DamagedError as error:
+            return self.note_damage(stored, error)
+
+    async def download_each(self, segments: Sequence[StoredSegment]) -> AsyncGenerator[bytes | Unusable, None]:
+        """Yield the result of `download` for each segment in order, while the next ones are downloaded."""
+        downloads: deque[asyncio.Task[bytes | Unusable]] = deque()
+        try:
+            for stored in segments:
+                downloads.append(asyncio.create_task(self.download(stored)))
+                if len(downloads) > MAX_CONCURRENT_DOWNLOADS:
+                    yield await downloads.popleft()
+            while downloads:
+                yield await downloads.popleft()
+        finally:
+            for download in downloads:
+                download.cancel()
+            await asyncio.gather(*downloads, return_exceptions=True)
+
+    def note_damage(self, stored: StoredSegment, error: DamagedError) -> Unusable:
+        self._damaged.append(stored)
+        return Unusable(f"Segment {stored} is damaged. {error}")
+
+    async def give_up(self, problem: Unusable | None, nearest_revision: int) -> AgentError:
+        """Return the error. Try to mark a damaged segment in the way, so that its schedule takes a new base."""
+        intact = (stored.span for stored in self.segments if stored not in self._damaged)
+        since_ms = max((span.until_ms for span in intact if span.last_revision <= nearest_revision), default=0)
+        for stored in self._damaged:
+            if stored.span.first_revision <= nearest_revision + 1 <= stored.span.last_revision:
+                marker = replace(stored.span, first_revision=nearest_revision + 1, since_ms=since_ms).invalid_marker
+                with contextlib.suppress(StoreError, TimeoutError):  # A replay needs only read access.
+                    async with asyncio.timeout(_MARKER_TIMEOUT_SECONDS):
+                        await self._store.put(stored_name(stored.schedule, marker), b"")
+        cause = problem.cause if problem else f"The segment with revision {nearest_revision + 1} was deleted."
+        message = f"{cause} The nearest recoverable point is revision {nearest_revision}."
+        return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
+
+    async def read_arrivals(self, stored: StoredSegment) -> list[int] | Unusable:
+        """Return when each revision of the segment arrived, in Unix milliseconds."""
+        content = await self.download(stored)
+        if isinstance(content, Unusable):
+            return content
+        try:
+            return [record.arrived_ms for record in read_records(stored.span, content)]
+        except DamagedError as error:
+            return self.note_damage(stored, error)
+
+
+async def locate(
+    store: SegmentStore, base: BackupManifest, *, time: datetime | None, revision: int | None
+) -> tuple[int, datetime | None]:
+    """Return a point on the base's timeline as a revision and a time. Only the segment with that point is read.
+
+    Args:
+        time: The result is the last revision that had arrived at this time, and this time.
+        revision: If `time` is None, the result is this revision, and its arrival if that is known and follows the base.
+
+    Raises:
+        AgentError: The segment is missing or damaged, no key decrypts it, or the base is more recent than the time.
+    """
+    timeline = await Timeline.of_base(store, base)
+    recording = Recording().with_spans(stored.span for stored in timeline.segments)
+    reach = recording.reach(timeline_of(base.namespace, base.cluster_id), base.latest_revision)
+    if time is None:
+        assert revision is not None, "the caller must specify a time or a revision"
+        return revision, await _find_arrival(timeline, base, revision, reach)
+    return await _find_revision(timeline, base, time, reach), time
+
+
+async def _find_revision(timeline: Timeline, base: BackupManifest, time: datetime, reach: int) -> int:
+    time_ms = to_milliseconds(time)
+    problem, nearest = None, reach
+    for stored in timeline.segments:
+        span = stored.span
+        if span.since_ms <= time_ms <= span.until_ms and span.first_revision <= reach + 1:
+            arrivals = await timeline.read_arrivals(stored)
+            if isinstance(arrivals, Unusable):
+                problem, nearest = arrivals, max(span.first_revision - 1, base.latest_revision)
+                continue
+            revision = span.first_revision - 1 + sum(arrived_ms <= time_ms for arrived_ms in arrivals)
+            if revision < base.latest_revision:
+                raise _base_is_too_recent(base, time)
+            return revision
+    later = (stored.span for stored in timeline.segments if stored.span.since_ms > time_ms)
+    if problem is None and any(span.first_revision <= base.latest_revision for span in later):
+        raise _base_is_too_recent(base, time)
+    raise await timeline.give_up(problem or Unusable("The segment with that time was deleted."), nearest)
+
+
+def _base_is_too_recent(base: BackupManifest, time: datetime) -> AgentError:
+    message = (
+        f"Backup {base.name} has writes that were recorded after {timestamp(time)}. The clocks of the nodes may differ."
+        f" Name an earlier backup to start from. The nearest recoverable point is revision {base.latest_revision}."
+    )
+    return AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+
+
+async def _find_arrival(timeline: Timeline, base: BackupManifest, revision: int, reach: int) -> datetime | None:
+    if revision <= base.revision:
+        return None  # The base alone has this revision, so no segment may stand in its way.
+    if revision > reach:
+        raise await timeline.give_up(None, reach)
+    holders = [item for item in timeline.segments if item.span.first_revision <= revision <= item.span.last_revision]
+    problem, nearest = None, base.latest_revision
+    for stored in sorted(holders, key=lambda stored: not stored.span.is_timed):
+        arrivals = await timeline.read_arrivals(stored)
+        if not isinstance(arrivals, Unusable):
+            return from_milliseconds(arrivals[revision - stored.span.first_revision]) if stored.span.is_timed else None
+        problem, nearest = arrivals, max(stored.span.first_revision - 1, base.latest_revision)
+    if revision <= base.latest_revision:
+        return None
+    raise await timeline.give_up(problem, nearest)

@@ -1,0 +1,308 @@
+"""Builds the snapshot of a later revision from a base snapshot and the writes that followed it.
+
+etcd's bucket `key` holds, in the order of their revisions, the same messages that a watch delivers. A merge therefore
+appends the writes to those of the base, and leaves out what a compaction would remove. It reads its input twice:
+
+1. `MergePlanner` checks that each key's version continues, and finds the entries that remain.
+2. `MergeWriter` copies these entries to a new file.
+
+The result depends only on the input. Memory holds no values: see `core.snapshot.space.merge_memory_bytes`.
+"""
+
+import hashlib
+import struct
+import zlib
+from array import array
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import BinaryIO, Final, NamedTuple
+
+from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.protobuf import DamagedError, decode_fields, encode_fields
+from etcd_operator.core.snapshot.bbolt import BUCKET_HEADER, META_PAGES, Database, Entry
+from etcd_operator.core.snapshot.bbolt_writer import DatabaseWriter, bucket_bytes
+from etcd_operator.core.snapshot.database import REVISION_BYTES, main_revision, read_settings
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError, damaged
+
+#: Before you raise this, compare server/storage/schema and server/storage/mvcc of the new release with this module.
+NEWEST_STORAGE_VERSION: Final = (3, 7)
+#: The main revision, "_", and the position of the write in its transaction.
+_REVISION: Final = struct.Struct(">QcQ")
+_DELETION_SUFFIX: Final = b"t"
+#: The fields of KeyValue in api/mvccpb/kv.proto, and of Lease in server/lease/leasepb/lease.proto.
+_KEY_FIELD, _VERSION_FIELD, _LEASE_FIELD = 1, 4, 6
+_LEASE_ID_FIELD, _LEASE_TTL_FIELD = 1, 2
+#: Lease IDs are signed in etcd's API, and unsigned in its files.
+_UINT64_MASK: Final = 2**64 - 1
+_INDEX_BITS: Final = 36
+_CHUNK_BYTES: Final = 2**20
+
+#: The entries of buckets, by the name of the bucket and by their key.
+Buckets = dict[bytes, dict[bytes, bytes]]
+OnProgress = Callable[[int, int], None]
+
+
+class Write(NamedTuple):
+    """A put or a deletion.
+
+    Attributes:
+        encoded: The KeyValue message as etcd stores it. That of a deletion has only the key.
+        version: The key's version after the write, which is 0 for a deletion.
+        lease, lease_ttl: The ID of the key's lease and its granted seconds, or 0.
+    """
+
+    key: bytes
+    encoded: bytes
+    version: int
+    lease: int = 0
+    lease_ttl: int = 0
+
+    @classmethod
+    def deletion(cls, key: bytes) -> "Write":
+        return cls(key, encode_fields({_KEY_FIELD: key}), 0)
+
+
+class DivergedError(Exception):
+    """A revision does not continue the history before it."""
+
+    def __init__(self, revision: int) -> None:
+        super().__init__(revision)
+        self.revision = revision
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MergePlan:
+    """What the merged snapshot contains.
+
+    Attributes:
+        entry_sizes: The size of each write of the base and of the later revisions, in order. It is 0 if the write is
+            left out.
+        small_buckets: All buckets but `key`.
+        keys: The number of keys at `revision`.
+    """
+
+    revision: int
+    compacted_revision: int
+    keys: int
+    page_bytes: int
+    entry_sizes: "array[int]"
+    small_buckets: Buckets
+
+    def keeps_any(self, writes: range) -> bool:
+        """Whether the result has one of the writes with these indexes."""
+        return any(self.entry_sizes[writes.start : writes.stop])
+
+    def measure(self) -> int:
+        """Return an upper bound for the size of the result. It is less than 1% or a few pages too high."""
+        measure_bucket = partial(bucket_bytes, page_bytes=self.page_bytes)
+        size_bytes = measure_bucket(filter(None, self.entry_sizes), max_key_bytes=REVISION_BYTES + 1)
+        root = dict.fromkeys(sorted((b"key", *self.small_buckets)), bytes(BUCKET_HEADER.size))
+        for bucket in (root, *self.small_buckets.values()):
+            sizes = (len(key) + len(bucket[key]) for key in sorted(bucket))
+            size_bytes += measure_bucket(sizes, max_key_bytes=max(map(len, bucket), default=0))
+        return META_PAGES * self.page_bytes + size_bytes + hashlib.sha256().digest_size
+
+
+class MergePlanner:
+    """The first pass. The constructor reads the base, and raises `InvalidSnapshotError` if it cannot be merged.
+
+    Args:
+        base: An uncompressed snapshot.
+        compaction: The revision at which the result is compacted, unless the base is compacted at a higher one. It must
+            not exceed the last revision that is added.
+
+    Attributes:
+        revision: The revision that has been reached. At first, it is the one at which etcd would start on the base.
+        base_fingerprint: The CRC-32 of the encoded key-value pairs that the base's last revision has put.
+    """
+
+    def __init__(self, base: BinaryIO, *, compaction: int, on_progress: OnProgress = lambda done, total: None) -> None:
+        settings = read_settings(base)
+        if settings.version and tuple(map(int, settings.version.split("."))) > NEWEST_STORAGE_VERSION:
+            message = f"It has the storage format of etcd {settings.version}, which this release cannot extend."
+            raise InvalidSnapshotError(ErrorCode.TARGET_NOT_RECOVERABLE, message)
+        self._base = base
+        self._base_compaction = settings.compacted_revision
+        self._compaction = compaction
+        self._entry_sizes = array("I")
+        #: By the digest of each existing key: its version and the index of its last write, in one integer.
+        self._latest: dict[bytes, int] = {}
+        #: By the digest of each key with a lease: the lease's ID, and its TTL if that was recorded.
+        self._leases: dict[bytes, tuple[int, int]] = {}
+        self.revision = 0
+        self.base_fingerprint = 0
+        self._read_base(on_progress)
+
+    @property
+    def write_count(self) -> int:
+        """The number of writes so far, which is the index of the next one."""
+        return len(self._entry_sizes)
+
+    def _read_base(self, on_progress: OnProgress) -> None:
+        database = Database(self._base)
+        for entry in _key_entries(database):
+            on_progress(database.visited_bytes, database.header.size_bytes)
+            revision, write = main_revision(entry.key), _parse_entry(entry.key, database.read_value(entry))
+            if revision != self.revision:
+                self.revision = revision
+                self.base_fingerprint = 0
+            if write.version:
+                self.base_fingerprint = zlib.crc32(write.encoded, self.base_fingerprint)
+            self._add_write(revision, _digest(write.key), write)
+        # Old releases remove a deletion at the compacted revision, even if it is the last write. An empty etcd is at 1.
+        if self.revision < max(self._base_compaction, 1):
+            self.revision = max(self._base_compaction, 1)
+            self.base_fingerprint = 0
+
+    def add(self, revision: int, writes: Iterable[Write]) -> None:
+        """Append the next revision. After `DivergedError`, the planner cannot be used."""
+        count = len(self._entry_sizes)
+        for write in writes:
+            digest = _digest(write.key)
+            version = self._latest.get(digest, 0) >> _INDEX_BITS
+            is_next = write.version == version + 1 if write.version else version > 0
+            if not is_next:
+                raise DivergedError(revision)
+            self._add_write(revision, digest, write)
+        if revision != self.revision + 1 or len(self._entry_sizes) == count:
+            raise DivergedError(revision)
+        self.revision = revision
+
+    def _add_write(self, revision: int, digest: bytes, write: Write) -> None:
+        """Apply the rules of keyIndex.compact in server/storage/mvcc."""
+        sizes = self._entry_sizes
+        previous = self._latest.get(digest)
+        if previous is not None and revision <= self._compaction:
+            sizes[previous & (1 << _INDEX_BITS) - 1] = 0
+        if write.version:
+            self._latest[digest] = write.version << _INDEX_BITS | len(sizes)
+            sizes.append(REVISION_BYTES + len(write.encoded))
+        else:
+            self._latest.pop(digest, None)
+            # A deletion at the compacted revision remains, so that the last revision always has an entry.
+            sizes.append(REVISION_BYTES + 1 + len(write.encoded) if revision >= self._compaction else 0)
+        if write.lease:
+            self._leases[digest] = (write.lease & _UINT64_MASK, write.lease_ttl)
+        else:
+            self._leases.pop(digest, None)
+
+    def finish(self) -> MergePlan:
+        """Return the plan for the revision that has been reached. Raises `InvalidSnapshotError`."""
+        database = Database(self._base)
+        buckets = {name: _read_bucket(database, entries) for name, entries in database.buckets() if name != b"key"}
+        buckets[b"lease"] = self._attached_leases(buckets.get(b"lease", {}))
+        buckets[b"alarm"] = {}  # An alarm of the base says nothing about a later revision.
+        if self._compaction >= self._base_compaction:
+            mark = _REVISION.pack(self._compaction, b"_", 0)
+            buckets[b"meta"] |= {b"scheduledCompactRev": mark, b"finishedCompactRev": mark}
+        return MergePlan(
+            revision=self.revision,
+            compacted_revision=max(self._compaction, self._base_compaction),
+            keys=len(self._latest) - (_digest(b"") in self._latest),
+            page_bytes=database.header.page_bytes,
+            entry_sizes=self._entry_sizes,
+            small_buckets=buckets,
+        )
+
+    def _attached_leases(self, base_leases: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
+        """Return the bucket `lease`. It has only leases with keys, because a watch does not show when others end."""
+        ttls: dict[int, int] = {}
+        for lease_id, ttl in self._leases.values():
+            ttls[lease_id] = max(ttl, ttls.get(lease_id, 0))
+        leases = {}
+        for lease_id, ttl in ttls.items():
+            name = lease_id.to_bytes(8, "big")
+            if name in base_leases:
+                leases[name] = base_leases[name]
+            elif ttl:
+                leases[name] = encode_fields({_LEASE_ID_FIELD: lease_id, _LEASE_TTL_FIELD: ttl})
+        return leases
+
+
+class MergeWriter:
+    """The second pass. It writes to an empty file that is open for reading and writing. Call the methods in order."""
+
+    def __init__(self, plan: MergePlan, file: BinaryIO) -> None:
+        self._plan = plan
+        self._file = file
+        self._database = DatabaseWriter(file, page_bytes=plan.page_bytes)
+        self._keys = self._database.create_bucket(b"key")
+        self._missing_bytes = sum(plan.entry_sizes)
+
+    def copy_base(self, base: BinaryIO, on_progress: OnProgress = lambda done, total: None) -> None:
+        """Copy the remaining writes of the base. `on_progress` counts the writes of the whole plan."""
+        database, sizes = Database(base), self._plan.entry_sizes
+        for index, entry in enumerate(_key_entries(database)):
+            on_progress(index, len(sizes))
+            if sizes[index]:
+                self._append(entry.key, database.read_value(entry))
+
+    def copy_revisions(self, first_index: int, revisions: Iterable[tuple[int, Iterable[Write]]]) -> None:
+        """Copy the remaining writes of consecutive revisions. `first_index` is the planner's `write_count` before them.
+
+        Revisions for which `MergePlan.keeps_any` is false need no call.
+        """
+        index, sizes = first_index, self._plan.entry_sizes
+        for revision, writes in revisions:
+            for position, write in enumerate(writes):
+                if sizes[index]:
+                    name = _REVISION.pack(revision, b"_", position)
+                    self._append(name if write.version else name + _DELETION_SUFFIX, write.encoded)
+                index += 1
+
+    def _append(self, name: bytes, encoded: bytes) -> None:
+        self._keys.add(name, encoded)
+        self._missing_bytes -= len(name) + len(encoded)
+
+    def finish(self) -> str:
+        """Complete the snapshot with etcd's checksum, and return the SHA-256 digest of the whole file."""
+        if self._missing_bytes:
+            raise ValueError("the two passes of the merge had different input")
+        for name, entries in sorted(self._plan.small_buckets.items()):
+            bucket = self._database.create_bucket(name)
+            for key in sorted(entries):
+                bucket.add(key, entries[key])
+        self._database.finish()
+        self._file.seek(0)
+        sha256 = hashlib.sha256()
+        while chunk := self._file.read(_CHUNK_BYTES):
+            sha256.update(chunk)
+        checksum = sha256.digest()
+        self._file.write(checksum)
+        self._file.flush()
+        sha256.update(checksum)
+        return sha256.hexdigest()
+
+
+def _digest(key: bytes) -> bytes:
+    """Stand for a key of any length. Unlike with `hash`, nobody can find two keys that collide."""
+    return hashlib.blake2s(key, digest_size=15).digest()
+
+
+def _key_entries(database: Database) -> Iterator[Entry]:
+    return next(entries for name, entries in database.buckets() if name == b"key")
+
+
+def _parse_entry(name: bytes, encoded: bytes) -> Write:
+    """Decode an entry of the bucket `key`.
+
+    The revision bump of a restore leaves an entry without a value. etcd keeps and hashes it as a put of the empty key.
+    """
+    if len(name) not in (REVISION_BYTES, REVISION_BYTES + 1):
+        raise damaged("The database has an invalid revision.")
+    try:
+        fields = decode_fields(encoded)
+    except DamagedError:
+        raise damaged("The database has an entry that is not a key of etcd.") from None
+    version = 0 if len(name) > REVISION_BYTES else fields.get(_VERSION_FIELD, 1)
+    return Write(fields.get(_KEY_FIELD, b""), encoded, version, fields.get(_LEASE_FIELD, 0))
+
+
+def _read_bucket(database: Database, entries: Iterable[Entry]) -> dict[bytes, bytes]:
+    bucket = {}
+    for entry in entries:
+        if entry.is_bucket:
+            raise InvalidSnapshotError(ErrorCode.TARGET_NOT_RECOVERABLE, "It has a bucket that etcd does not create.")
+        bucket[entry.key] = database.read_value(entry)
+    return bucket
