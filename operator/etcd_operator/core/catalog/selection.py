@@ -21,7 +21,7 @@ from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import sentences
 
 #: A termination message has room for this many candidates.
-MAX_CANDIDATES = 4
+MAX_CANDIDATES = 3
 #: For this long, data without a manifest is taken to be a backup that is being verified.
 MANIFEST_WAIT = timedelta(minutes=5)
 
@@ -106,7 +106,8 @@ def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]
 def _describe_point(point: Point, query: Query) -> str:
     base = point.base
     keys = f"{base.keys} keys" + (" and later writes" if point.needs_replay else "")
-    facts = f"{base.cluster_key} until {timestamp(point.time)}, {keys}, cluster ID {base.cluster_id}"
+    origin = "" if base.cluster_key == query.cluster.key else f" of {base.cluster_key}"
+    facts = f"Cluster ID {base.cluster_id}{origin}, until {timestamp(point.time)}, {keys}"
     if query.command:
         return f"{facts}: `{query.command} --from {base.name} --to {point.revision}`."
     return f"{facts}: from.name {base.name} and from.revision {point.revision}."
@@ -187,8 +188,8 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             describe_histories(catalog, query, others) or _describe_unusable(catalog),
         )
     if gap := _find_gap(catalog, ancestry, point, now):
-        nearest = f"The nearest recoverable point is {_describe_point(point, query)}"
-        return replace(gap, message=sentences(gap.message, nearest))
+        message = sentences(gap.message, "This is the nearest recoverable point.", _describe_point(point, query))
+        return replace(gap, message=message)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(

@@ -1,16 +1,15 @@
 """Tests for the restorability check that EtcdRestore and EtcdCluster share."""
 
 import asyncio
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.restore import RestoreSource
-from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.core.backup.restorable import (
-    choose_scheduled_backup,
     contents_of,
     not_found_problem,
     request_for,
@@ -19,7 +18,6 @@ from etcd_operator.core.backup.restorable import (
 )
 from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
 from etcd_operator.core.problem import Problem
-from support import schedules
 from support.builders import etcd_cluster
 from support.fakes.api import Api
 from support.fakes.context import make_context
@@ -68,7 +66,9 @@ def test_bootstrap_uses_same_restorability_check(status: dict[str, Any] | None) 
     if status is not None:
         expected = restore_source_of(EtcdBackup.model_validate(api.put(manifest(**status))))
     observer = RestoreObserver(make_context(api))
-    result = asyncio.run(observer.resolve_backup(etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})))
+    cluster = etcd_cluster(bootstrap={"from": {"backupRef": {"name": "old"}}})
+    initial = asyncio.run(observer.observe_initial_data(cluster, datetime.now(UTC)))
+    result = (initial.request, initial.problem)
     if isinstance(expected, Problem):
         assert result == (None, expected)
     else:
@@ -108,7 +108,3 @@ def test_data_cannot_be_accepted_before_it_is_known(cluster_id: str, is_accepted
     raw = manifest(clusterID=cluster_id)
     raw["metadata"]["annotations"] = {ACCEPT_DATA: cluster_id}
     assert contents_of(EtcdBackup.model_validate(raw)).is_accepted == is_accepted
-
-
-def test_schedule_without_a_good_backup_has_nothing_to_restore() -> None:
-    assert isinstance(choose_scheduled_backup(EtcdBackupSchedule.model_validate(schedules.manifest())), Problem)

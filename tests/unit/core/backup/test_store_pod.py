@@ -4,7 +4,6 @@ import json
 from collections.abc import Mapping
 
 import pytest
-from etcd_operator.core.continuous.source_search import search_task
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule

@@ -1,13 +1,18 @@
 """The windows and the choice of a base follow from the names in the store."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
 
 import pytest
 
-from etcd_operator.core.continuous.segments import Recording, Segment, Span, to_milliseconds
-from etcd_operator.core.continuous.windows import Base, Target, choose_base, find_windows
+from etcd_operator.core.catalog.listing import StoredBackup
+from etcd_operator.core.catalog.selection import Query, select
+from etcd_operator.core.continuous.segments import Recording, Segment, Span, cluster_id_of, to_milliseconds
+from etcd_operator.core.continuous.windows import Base, Target, find_windows
 from etcd_operator.core.helper.protocol import Failed
+from etcd_operator.core.kube.timestamps import timestamp
+from support.catalogs import backup, catalog
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -40,9 +45,16 @@ def periods(bases: list[Base], stored: Recording) -> list[tuple[float, float]]:
     return [((window.start - START).total_seconds(), (window.end - START).total_seconds()) for window in windows]
 
 
+def stored_backup(item: Base) -> StoredBackup:
+    time = timestamp(item.completed_at)
+    fields = {"name": item.name, "latest_revision": item.latest_revision, "started_at": time, "completed_at": time}
+    return backup(cluster_id_of(item.timeline), 0, item.revision, **fields)
+
+
 def choice(target: Target, bases: list[Base], stored: Recording) -> str:
-    result = choose_base(target, bases, stored)
-    return result.message if isinstance(result, Failed) else result.name
+    listed = replace(catalog(*map(stored_backup, bases)), recordings={"s": stored})
+    result = select(listed, Query(target=target), START)
+    return result.message if isinstance(result, Failed) else result.base.name
 
 
 @pytest.mark.parametrize("order", list(permutations(range(3))))
@@ -90,13 +102,13 @@ def test_invalid_revisions_affect_only_the_period_between_their_bases() -> None:
 def test_target_in_two_timelines_is_ambiguous() -> None:
     bases = [base(5, 2), base(6, 62, timeline="ns.b")]
     stored = recording(span(1, 30, 0, 50), span(1, 30, 60, 70, timeline="ns.b"))
-    assert "Several etcd clusters" in choice(Target(revision=20), bases, stored)
+    assert "Several histories" in choice(Target(revision=20), bases, stored)
     assert choice(Target(time=at(65)), bases, stored) == "b6"
 
 
 def test_latest_point_is_refused_while_a_newer_timeline_has_no_base() -> None:
     stored = recording(span(1, 30, 0, 50), span(99, 100, 60, 70, timeline="ns.b"))
-    assert "no backup has completed since" in choice(Target(), [base(5, 2)], stored)
+    assert "Cluster ID b, until 2026-01-01T00:01:10Z: no usable backup" in choice(Target(), [base(5, 2)], stored)
 
 
 @pytest.mark.parametrize(
@@ -128,6 +140,6 @@ def test_base_that_may_be_ahead_of_the_recording_gives_no_window() -> None:
 
 
 def test_latest_revision_needs_a_base() -> None:
-    stored = recording(span(1, 10, 0, 20), span(1, 10, 0, 2, timeline="ns.b"))
+    stored = recording(span(1, 10, 0, 20))
     assert choice(Target(), [base(5, 5)], stored) == "b5"
     assert "no usable backup" in choice(Target(), [], stored)

@@ -1,5 +1,6 @@
 """The backups in a store are listed, and the latest one is selected, from the store alone."""
 
+import re
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -7,11 +8,14 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.agent.catalog.listing import verify_backup
+from etcd_operator.agent.catalog.selection import select_point
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.store.catalog import find_latest, read_catalog, verify_backup
+from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.backup.metadata import BackupManifest, UnreadableManifestError
-from etcd_operator.core.catalog.listing import StoredBackup, select_latest
+from etcd_operator.core.catalog.listing import StoredBackup
+from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.helper.protocol import ErrorCode
 from support.stored_backups import save_backup
 
@@ -29,8 +33,8 @@ def data_file(folder: Path, name: str) -> Path:
 
 async def refusal(store: Folder) -> str:
     with pytest.raises(AgentError) as raised:
-        await find_latest(store)
-    assert (raised.value.code, raised.value.retryable) == (ErrorCode.BACKUP_AMBIGUOUS, False)
+        await select_point(Query(), store)
+    assert raised.value.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.TARGET_NOT_RECOVERABLE)
     return str(raised.value)
 
 
@@ -38,7 +42,7 @@ async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> Non
     for name in ("notes.json", "snapshot.db", "z-first.1a2b3c4d.db.zst"):
         (tmp_path / name).write_text("{}")
     (tmp_path / "folder.json").mkdir()
-    (backup,) = await read_catalog(store)
+    (backup,) = (await read_catalog(store)).backups
     assert backup.name == "z-first"
     assert StoredBackup.parse(backup.to_json()) == backup
 
@@ -47,18 +51,18 @@ async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> Non
     ("fields", "expected"),
     [
         ({}, "a-second"),
-        ({"cluster_id": "e2", "history": ["e1/replaced", "e1.1000/source"]}, "a-second"),
+        ({"cluster_id": "e2", "history": ["e1/replaced", "e1.1000.e2.1/source"]}, "a-second"),
         ({"safety_snapshot": True}, "z-first"),
     ],
     ids=["later", "restored", "safety snapshot"],
 )
 async def test_latest_is_selected_by_time(store: Folder, fields: dict[str, Any], expected: str) -> None:
     await save_backup(store, "a-second", revision=2000, **fields)
-    assert (await find_latest(store))["name"] == expected
+    assert (await select_point(Query(), store))["name"] == expected
 
 
 @pytest.mark.parametrize(
-    "fields", [{"cluster_id": "e2"}, {"keys": 3}, {"cluster": "b"}, {"namespace": "other"}], ids=str
+    "fields", [{"cluster_id": "e2"}, {"keys": 3}, {"cluster": "b", "cluster_id": "b1"}, {"namespace": "other"}], ids=str
 )
 async def test_backup_that_may_lack_earlier_data_is_not_selected(store: Folder, fields: dict[str, Any]) -> None:
     await save_backup(store, "second", revision=2000, **fields)
@@ -76,40 +80,40 @@ async def test_unusable_latest_backup_is_not_skipped(store: Folder, tmp_path: Pa
         (tmp_path / "second.json").unlink()
     else:
         data_file(tmp_path, "second").unlink()
-    assert "Backup second may be the latest" in await refusal(store)
+    assert re.search("Backup second .* cannot be used.*nearest recoverable point.*z-first", await refusal(store))
 
 
 async def test_unusable_earlier_backup_does_not_matter(store: Folder, tmp_path: Path) -> None:
     await save_backup(store, "second", revision=2000)
     data_file(tmp_path, "z-first").unlink()
-    assert (await find_latest(store))["name"] == "second"
+    assert (await select_point(Query(), store))["name"] == "second"
 
 
 async def test_missing_directory_has_no_backups(tmp_path: Path) -> None:
-    with pytest.raises(AgentError, match="no usable backup"):
-        await find_latest(Folder(tmp_path / "typo"))
+    with pytest.raises(AgentError, match="no backup"):
+        await select_point(Query(), Folder(tmp_path / "typo"))
+
+
+@pytest.mark.parametrize(
+    ("file", "is_empty"),
+    [("store-check-1", True), ("b.json", False), ("b.1a2b3c4d.db.zst", False), ("s.segments/damaged", False)],
+)
+async def test_store_with_any_remains_of_a_backup_is_not_empty(tmp_path: Path, file: str, is_empty: bool) -> None:
+    await Folder(tmp_path).put(file, b"?")
+    assert (await read_catalog(Folder(tmp_path))).is_empty == is_empty
 
 
 async def test_verification_finds_damage(store: Folder, tmp_path: Path) -> None:
     data = data_file(tmp_path, "z-first")
     data.write_bytes(data.read_bytes()[:-9])
-    (backup,) = await read_catalog(store)
+    (backup,) = (await read_catalog(store)).backups
     assert not backup.problem
     assert "truncated" in (await verify_backup(store, backup)).problem
 
 
-@pytest.mark.parametrize("changes", [{"replayed_from": "z-first"}, {"verification_error": "A key differs."}])
-async def test_replay_or_backup_that_failed_its_test_is_not_the_latest(store: Folder, changes: dict[str, Any]) -> None:
-    await save_backup(store, "a-second", revision=2000)
-    first, second = await read_catalog(store)
-    assert second.manifest
-    assert select_latest([first, second]) == second.manifest
-    assert select_latest([first, replace(second, manifest=replace(second.manifest, **changes))]) == first.manifest
-
-
 @pytest.mark.parametrize("changes", [{"keys": -1}, {"revision": 1.5}, {"cluster": "\x1b[2J"}, {"cluster": 1}])
 async def test_forged_manifest_with_a_valid_digest_is_unreadable(store: Folder, changes: dict[str, Any]) -> None:
-    (backup,) = await read_catalog(store)
+    (backup,) = (await read_catalog(store)).backups
     assert backup.manifest
     with pytest.raises(UnreadableManifestError, match="invalid"):
         BackupManifest.parse(replace(backup.manifest, **changes).to_json())

@@ -1,0 +1,295 @@
+"""Which point a source means. The cluster IDs are "a1" for production, "d1" for a drill and "c1" for a restore."""
+
+import re
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from etcd_operator.core.catalog.listing import Catalog, StoredBackup
+from etcd_operator.core.catalog.selection import Point, Query, find_other_histories, select
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.protocol import ErrorCode, Failed, parse_result
+from etcd_operator.core.kube.timestamps import timestamp
+from support.catalogs import accepted, at, backup, catalog, forked, name_at, segments
+
+NOW = at(10_000)
+#: Two backups of production, and its writes until minute 90.
+PRODUCTION = (backup("a1", 0, 100), backup("a1", 60, 200), segments("a1", 101, 300, 0, 90))
+#: A second Kubernetes cluster restored the first backup at minute 30, and wrote to the same prefix.
+DRILL = (backup("d1", 61, 9000, history=forked("a1", 100, "d1", 30)), segments("d1", 9001, 9100, 61, 70))
+
+
+def query(cluster_id: str = "", history: tuple[str, ...] = (), key: str = "ns/a", **fields: Any) -> Query:
+    return Query(cluster=KnownCluster(key=key, cluster_id=cluster_id, history=history), **fields)
+
+
+def point(stored: Catalog, asked: Query | None = None) -> tuple[str, int | None]:
+    result = select(stored, asked or query(), NOW)
+    assert isinstance(result, Point), result
+    return result.base.name, result.revision
+
+
+def refusal(stored: Catalog, asked: Query | None = None) -> Failed:
+    result = select(stored, asked or query(), NOW)
+    assert isinstance(result, Failed), result
+    return result
+
+
+def candidates(stored: Catalog, asked: Query | None = None) -> list[tuple[str, int | None]]:
+    """Return the points that a refusal offers, after checking that each can be selected as it is printed."""
+    asked = asked or query()
+    offers = re.findall(r"from\.name (\S+) and from\.revision (\d+)", refusal(stored, asked).message)
+    points = [point(stored, replace(asked, name=name, target=Target(revision=int(text)))) for name, text in offers]
+    assert points == [(name, int(text)) for name, text in offers]
+    return points
+
+
+# --- One timeline
+
+
+@pytest.mark.parametrize("schedule", ["", "s"])
+def test_latest_includes_the_recorded_writes(schedule: str) -> None:
+    result = select(catalog(*PRODUCTION), query(schedule=schedule), NOW)
+    assert isinstance(result, Point)
+    assert (result.base.name, result.revision, result.time, result.needs_replay) == (name_at(60), 300, at(90), True)
+
+
+def test_latest_without_later_writes_needs_no_replay() -> None:
+    result = select(catalog(backup("a1", 0, 100, latest_revision=105), segments("a1", 101, 100, 0, 9)), query(), NOW)
+    assert isinstance(result, Point)
+    assert not result.needs_replay
+
+
+def test_manual_backup_counts_but_is_no_preferred_base() -> None:
+    assert point(catalog(*PRODUCTION, backup("a1", 95, 310, name="manual"))) == ("manual", 310)
+    assert point(catalog(*PRODUCTION, backup("a1", 80, 250, name="manual"))) == (name_at(60), 300)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"safety_snapshot": True}, {"corrupt": True}, {"verification_error": "A key differs.", "problem": "It differs."}],
+    ids=str,
+)
+def test_backup_that_is_not_meant_to_be_restored_is_not_the_latest(fields: dict[str, Any]) -> None:
+    assert point(catalog(*PRODUCTION, backup("a1", 95, 310))) == (name_at(95), 310)
+    assert point(catalog(*PRODUCTION, backup("a1", 95, 310, **fields))) == (name_at(60), 300)
+
+
+def test_backup_of_a_lagging_member_is_not_the_latest() -> None:
+    assert point(catalog(backup("a1", 0, 100), backup("a1", 5, 90, confirmed=False))) == (name_at(0), 100)
+
+
+def test_missing_base_does_not_matter_if_the_segments_bridge_it() -> None:
+    assert point(catalog(PRODUCTION[0], backup("a1", 60, 200, problem="Gone."), PRODUCTION[2])) == (name_at(0), 300)
+
+
+@pytest.mark.parametrize(
+    "later",
+    [
+        backup("a1", 95, 310, problem="The file does not exist."),
+        segments("a1", 305, 310, 92, 95),
+        StoredBackup(name=name_at(95), time=timestamp(at(95)), manifest=None, problem="The manifest is gone."),
+    ],
+    ids=["data", "segment", "manifest"],
+)
+def test_later_writes_that_cannot_be_recovered_are_not_skipped(later: Any) -> None:
+    assert candidates(catalog(*PRODUCTION, later)) == [(name_at(60), 300)]
+    assert not refusal(catalog(*PRODUCTION, later)).retryable
+
+
+def test_backup_that_is_being_verified_is_awaited() -> None:
+    running = StoredBackup(name="manual", time=timestamp(NOW), manifest=None, problem="It is still running.")
+    assert refusal(catalog(*PRODUCTION, running)).retryable
+
+
+def test_segments_without_any_base_are_not_an_empty_store() -> None:
+    assert refusal(catalog()).code == ErrorCode.STORE_EMPTY
+    assert refusal(catalog(PRODUCTION[2])).code == ErrorCode.BACKUP_NOT_FOUND
+    assert refusal(Catalog(has_unreadable_files=True)).code == ErrorCode.BACKUP_NOT_FOUND
+    assert refusal(catalog(backup("b1", 0, 1, cluster="b")), query(schedule="s")).code == ErrorCode.BACKUP_NOT_FOUND
+
+
+# --- A mass deletion
+
+WIPED = (backup("a1", 0, 100), backup("a1", 60, 200, keys=3))
+
+
+def test_mass_deletion_offers_the_backups_on_both_sides() -> None:
+    assert candidates(catalog(*WIPED)) == [(name_at(0), 100), (name_at(60), 200)]
+
+
+def test_accepted_mass_deletion_is_known_from_the_annotation_or_from_the_next_backup() -> None:
+    assert point(catalog(*WIPED), query(history=accepted("a1", 60))) == (name_at(60), 200)
+    assert point(catalog(*WIPED, backup("a1", 70, 210, keys=3, history=accepted("a1", 60)))) == (name_at(70), 210)
+    assert candidates(catalog(*WIPED), query(history=accepted("a1", 0)))
+
+
+@pytest.mark.parametrize(("first_keys", "second_keys"), [(100, 3), (3, 100)], ids=["deleted", "grown"])
+def test_backups_that_a_restore_has_undone_are_not_compared(first_keys: int, second_keys: int) -> None:
+    undone = (backup("a1", 0, 100, keys=first_keys), backup("a1", 60, 200, keys=second_keys))
+    restored = backup("c1", 80, 9000, keys=first_keys, history=forked("a1", 100, "c1", 70, replaced="a1"))
+    assert point(catalog(*undone, restored)) == (name_at(80), 9000)
+
+
+def test_mass_deletion_is_still_held_after_a_quorum_recovery() -> None:
+    recovered = backup("c1", 80, 9000, keys=3, history=forked("a1", None, "c1", 70, replaced="a1"))
+    assert candidates(catalog(*WIPED, recovered)) == [(name_at(0), 100), (name_at(80), 9000)]
+
+
+# --- A cluster that was created again
+
+
+@pytest.mark.parametrize("current", ["", "e1"])
+def test_empty_cluster_does_not_hide_the_data(current: str) -> None:
+    stored = catalog(*PRODUCTION, backup("e1", 100, 1, keys=0), segments("e1", 2, 1, 100, 200))
+    assert point(stored, query(current, schedule="s")) == (name_at(60), 300)
+
+
+def test_cluster_that_was_always_empty_can_be_restored() -> None:
+    assert point(catalog(backup("e1", 100, 1, keys=0))) == (name_at(100), 1)
+
+
+@pytest.mark.parametrize(
+    "recreated",
+    [(backup("e1", 100, 50),), (backup("e1", 100, 1, keys=0), segments("e1", 2, 50, 100, 110))],
+    ids=["backup", "segments"],
+)
+def test_unrelated_data_is_a_candidate(recreated: Any) -> None:
+    assert candidates(catalog(*PRODUCTION, *recreated), query("e1")) == [(name_at(60), 300), (name_at(100), 50)]
+
+
+def test_writes_of_a_timeline_without_a_base_are_not_skipped() -> None:
+    stored = catalog(*PRODUCTION, segments("c1", 9001, 9005, 100, 101))
+    assert candidates(stored) == [(name_at(60), 300)]
+    assert candidates(stored, query("c1", forked("a1", 300, "c1", 99, replaced="a1"))) == [(name_at(60), 300)]
+
+
+def test_safety_snapshot_of_a_failed_restore_is_no_history() -> None:
+    assert point(catalog(*PRODUCTION, backup("e1", 100, 50, safety_snapshot=True)), query("e1")) == (name_at(60), 300)
+
+
+# --- Forks
+
+
+@pytest.mark.parametrize("replaced", ["a1", ""], ids=["in place", "rebuilt"])
+def test_restore_ends_its_parent_even_with_a_lower_revision(replaced: str) -> None:
+    restored = backup("c1", 100, 150, history=forked("a1", 100, "c1", 95, replaced=replaced))
+    assert point(catalog(*PRODUCTION, restored)) == (name_at(100), 150)
+
+
+@pytest.mark.parametrize(("revision", "expected"), [(100, (0, 100)), (250, (60, 250)), (None, (60, 300))])
+def test_child_that_has_stored_nothing_is_at_its_start(revision: int | None, expected: tuple[int, int]) -> None:
+    asked = query("c1", forked("a1", revision, "c1", 95, replaced="a1"))
+    assert point(catalog(*PRODUCTION), asked) == (name_at(expected[0]), expected[1])
+
+
+def test_rollback_returns_to_the_timeline_before_the_restore() -> None:
+    history = forked("a1", 100, "c1", 95, replaced="a1")
+    stored = catalog(*PRODUCTION, backup("c1", 100, 9000, history=history))
+    assert point(stored, query("c2", history + forked("a1", None, "c2", 110, replaced="c1"))) == (name_at(60), 300)
+
+
+def test_imported_data_has_no_latest_point_before_its_first_backup() -> None:
+    asked = query("c1", forked("unknown-1", 5, "c1", 95, replaced="a1"))
+    assert candidates(catalog(*PRODUCTION), asked) == [(name_at(60), 300)]
+
+
+@pytest.mark.parametrize("schedule", ["", "s"])
+def test_drill_does_not_take_the_place_of_production(schedule: str) -> None:
+    stored = catalog(*PRODUCTION, *DRILL)
+    assert candidates(stored, query(schedule=schedule)) == [(name_at(61), 9100), (name_at(60), 300)]
+
+
+def test_idle_production_is_not_ended_by_a_drill() -> None:
+    assert point(catalog(PRODUCTION[0], *DRILL)) == (name_at(61), 9100)
+    assert len(candidates(catalog(PRODUCTION[0], segments("a1", 101, 100, 0, 31), *DRILL))) == 2
+    assert len(candidates(catalog(PRODUCTION[0], *DRILL), query("a1"))) == 2
+
+
+def test_drill_does_not_win_while_the_restored_production_has_stored_nothing() -> None:
+    asked = query("c1", forked("a1", 200, "c1", 95, replaced="a1"))
+    assert candidates(catalog(*PRODUCTION, *DRILL), asked) == [(name_at(61), 9100), (name_at(60), 200)]
+
+
+def test_standby_that_stores_nothing_follows_production() -> None:
+    assert point(catalog(*PRODUCTION), query("d1", forked("a1", 100, "d1", 30))) == (name_at(60), 300)
+
+
+def test_copy_with_another_name_does_not_succeed_the_original() -> None:
+    stored = catalog(PRODUCTION[0], backup("b1", 61, 9000, cluster="b", history=forked("a1", 100, "b1", 30)))
+    assert len(candidates(stored, query(key="ns/a"))) == 2
+    assert point(stored, query(key="ns/a", schedule="s")) == (name_at(0), 100)
+    assert point(stored, query(key="ns/b")) == (name_at(61), 9000)
+
+
+def test_choice_outlives_the_objects_and_covers_only_what_existed() -> None:
+    chosen = backup("c1", 100, 9500, history=forked("a1", 300, "c1", 96) + accepted("c1", 95))
+    assert point(catalog(*PRODUCTION, *DRILL, chosen)) == (name_at(100), 9500)
+    assert len(candidates(catalog(*PRODUCTION, *DRILL, chosen, segments("d1", 9101, 9101, 70, 97)))) == 2
+
+
+def test_restore_of_an_own_backup_is_no_choice_between_histories() -> None:
+    restored = backup("d2", 100, 9500, history=forked("d1", 9000, "d2", 96, replaced="d1"))
+    assert len(candidates(catalog(*PRODUCTION, *DRILL, restored))) == 2
+
+
+def test_choice_of_one_cluster_does_not_end_another_in_the_same_prefix() -> None:
+    other = backup("b1", 100, 50, cluster="b", history=accepted("b1", 100))
+    assert len(candidates(catalog(*PRODUCTION, other))) == 2
+
+
+def test_schedule_ignores_other_clusters_and_namespaces() -> None:
+    others = (backup("b1", 99, 5, cluster="b"), segments("b1", 6, 9, 99, 100), segments("f1", 6, 9, 99, 100, "other"))
+    assert point(catalog(*PRODUCTION, *others), query(schedule="s")) == (name_at(60), 300)
+
+
+def test_forged_cycle_of_forks_ends() -> None:
+    history = forked("a1", 100, "c1", 0) + forked("c1", 100, "a1", 0)
+    assert refusal(catalog(backup("a1", 5, 100, history=history), backup("c1", 6, 100, history=history)))
+
+
+def test_other_histories_are_the_heads_with_data() -> None:
+    def others(stored: Catalog, cluster_id: str) -> list[str]:
+        return [head.cluster_id for head in find_other_histories(stored, query(cluster_id).cluster)]
+
+    assert others(catalog(*PRODUCTION), "a1") == []
+    assert others(catalog(*PRODUCTION), "e1") == ["a1"]
+    assert others(catalog(*PRODUCTION, *DRILL), "a1") == ["d1"]
+    assert others(catalog(backup("e1", 0, 1, keys=0)), "e2") == []
+
+
+def test_refusal_fits_into_a_termination_message_with_the_longest_names() -> None:
+    namespace, cluster, schedule = "n" * 63, "c" * 48, "s" * 42
+    fields = {"namespace": namespace, "cluster": cluster, "keys": 1000}
+    heads = (backup(f"{n:016x}", n, 10**14, name=f"{schedule}-20260101-000{n}-00", **fields) for n in range(9))
+    command = f"kubectl etcd restore -n {namespace} {cluster} --schedule {schedule}"
+    failed = refusal(catalog(*heads), query(key=f"{namespace}/{cluster}", command=command))
+    assert parse_result(failed.to_json()) == failed
+
+
+# --- A name, a time or a revision
+
+
+def test_name_alone_is_that_backup() -> None:
+    assert point(catalog(*PRODUCTION), query(name=name_at(0))) == (name_at(0), 100)
+    assert refusal(catalog(*PRODUCTION), query(name="typo")).code == ErrorCode.BACKUP_NOT_FOUND
+    assert "Gone" in refusal(catalog(backup("a1", 0, 1, problem="Gone.")), query(name=name_at(0))).message
+
+
+def test_target_starts_from_the_last_base_before_it() -> None:
+    stored = catalog(*PRODUCTION)
+    assert [point(stored, query(target=Target(revision=revision)))[0] for revision in (199, 200)] == [
+        name_at(0),
+        name_at(60),
+    ]
+    assert point(stored, query(target=Target(time=at(59)))) == (name_at(0), None)
+    assert "revision 300" in refusal(stored, query(target=Target(revision=301))).message
+
+
+def test_time_in_two_histories_needs_a_name() -> None:
+    stored, target = catalog(*PRODUCTION, *DRILL), Target(time=at(65))
+    assert refusal(stored, query(target=target)).code == ErrorCode.BACKUP_AMBIGUOUS
+    assert point(stored, query(name=name_at(60), target=target)) == (name_at(60), None)
+    assert point(stored, query(target=Target(time=at(80)))) == (name_at(60), None)
