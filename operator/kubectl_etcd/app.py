@@ -12,6 +12,7 @@ from kubectl_etcd.model.arguments import (
     GLOBAL_FLAGS,
     ChangeOptions,
     Consumer,
+    DataOptions,
     Output,
     Side,
     SourceOptions,
@@ -41,6 +42,9 @@ Yes = Annotated[bool, Option("--yes", "-y", help="Do not ask for confirmation.")
 Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration.")]
 WaitByDefault = Annotated[bool, Option(help="Show the progress until the operation ends.")]
 StoreFile = Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")]
+Schedule = Annotated[
+    str | None, Option(metavar="NAME", help="Read the store of this EtcdBackupSchedule. Default: the cluster's.")
+]
 Force = Annotated[bool, Option("--force", help="Overwrite existing files.")]
 IdentitySecret = Annotated[
     str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
@@ -59,6 +63,30 @@ def _seconds(duration: str) -> float:
 def _check_scope(name: str | None, all_namespaces: bool) -> None:
     if name and all_namespaces:
         raise BadParameter("Specify either NAME or --all-namespaces.")
+
+
+def _data_options(
+    schedule: str | None, store: Path | None, backup: str | None, identity: str | None, *, flag: str, value: str | None
+) -> DataOptions:
+    """Check the flags that select data. `flag` is the one that takes a time or a revision, and `value` its value."""
+    from kubectl_etcd.model.recovery_windows import parse_target
+
+    if schedule and store:
+        raise BadParameter("Specify either --schedule or --store.")
+    if backup and value == "latest":
+        raise BadParameter(f"With --from, {flag} must be a time or a revision. For the latest point, omit --from.")
+    try:
+        target = parse_target(value or "latest", datetime.now(UTC), flag)
+    except ValueError as error:
+        raise BadParameter(str(error)) from None
+    return DataOptions(
+        schedule=schedule,
+        store=store,
+        backup=backup,
+        time=target.time,
+        revision=target.revision,
+        identity_secret=identity,
+    )
 
 
 @app.callback()
@@ -203,29 +231,30 @@ def backup(
 def backups(
     ctx: Context,
     name: OptionalName = None,
+    schedule: Annotated[str | None, Option(metavar="NAME", help="List the store of this EtcdBackupSchedule.")] = None,
     store: StoreFile = None,
-    verify: Annotated[bool, Option("--verify", help="With --store, download and verify all files.")] = False,
-    image: Annotated[str | None, Option(help="With --store, the operator's image. Default: detected.")] = None,
+    verify: Annotated[bool, Option("--verify", help="Download and verify all files in the store.")] = False,
+    image: Annotated[str | None, Option(help="The operator's image, which reads the store. Default: detected.")] = None,
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
     """List backups, with the newest last, and the periods that continuous backup can recover.
 
-    The backups of a deleted cluster are also listed.
+    By default, the command lists the EtcdBackups, including those of a deleted cluster.
 
-    With --store, a temporary pod lists all backups in that store, and no EtcdBackup or EtcdCluster needs to exist. The
-    pod has the helper settings of cluster NAME, if you name one.
+    With --schedule or --store, a temporary pod lists what the store has, and shows what restore --latest would do. No
+    EtcdBackup or EtcdCluster needs to exist. The pod has the helper settings of cluster NAME, or of the schedule's.
     """
     from kubectl_etcd.commands.backups import list_backups
-    from kubectl_etcd.commands.store import list_stored_backups
+    from kubectl_etcd.commands.store import list_stored_backups, read_place
 
     _check_scope(name, all_namespaces)
-    if store and all_namespaces:
-        raise BadParameter("Specify either --store or --all-namespaces.")
-    if store:
-        list_stored_backups(ctx.obj, name, store, verify=verify, image=image, output=output)
+    if sum(map(bool, (schedule, store, all_namespaces))) > 1:
+        raise BadParameter("Specify only one of --schedule, --store and --all-namespaces.")
+    if place := read_place(ctx.obj, schedule, store):
+        list_stored_backups(ctx.obj, name, place, verify=verify, image=image, output=output)
     elif verify or image:
-        raise BadParameter("--verify and --image require --store.")
+        raise BadParameter("--verify and --image require --schedule or --store.")
     else:
         list_backups(ctx.obj, name, all_namespaces=all_namespaces, output=output)
 
@@ -234,14 +263,11 @@ def backups(
 def restore(
     ctx: Context,
     name: Name,
-    backup: Annotated[str | None, Option("--from", metavar="BACKUP", help="EtcdBackup to restore.")] = None,
+    backup: Annotated[
+        str | None, Option("--from", metavar="BACKUP", help="Backup to restore. With --to, the backup to start from.")
+    ] = None,
     latest: Annotated[
-        bool,
-        Option(
-            "--latest",
-            help="Restore the newest completed backup that is not a safety snapshot or marked Corrupt. "
-            "Fail if it may lack the data of earlier backups.",
-        ),
+        bool, Option("--latest", help="Restore the newest data in the store, including the recorded writes.")
     ] = False,
     to: Annotated[
         str | None,
@@ -249,7 +275,7 @@ def restore(
             metavar="TARGET", help='Recover a time such as 2026-01-31T14:02:00Z or "15m ago", a revision, or latest.'
         ),
     ] = None,
-    schedule: Annotated[str | None, Option(help="With --to, the EtcdBackupSchedule. Default: the only one.")] = None,
+    schedule: Schedule = None,
     store: StoreFile = None,
     file: Annotated[
         Path | None,
@@ -284,11 +310,12 @@ def restore(
 ) -> None:
     """Replace the data of a cluster with a backup, a point in time or a snapshot file.
 
-    Writes made after the backup are lost. The command shows the loss and asks for confirmation.
+    Later writes are lost. The command shows the exact point and the loss, and asks for confirmation. If the store has
+    several histories, it prints the command that restores each of them.
 
-    With --store, --from and --latest select a backup in that store, which needs no EtcdBackup.
-
-    --to needs a schedule with continuous backup, or its --store. --from then names the backup to start from.
+    The data is read from --schedule or --store. The default is the cluster's schedule or, without one, the store of
+    its EtcdBackups. A backup in the store needs no EtcdBackup. A temporary pod reads the store for the preview. If you
+    may not create pods, there is no preview.
 
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
@@ -296,22 +323,14 @@ def restore(
     The restore expires unless the members switch to the backup within 30 minutes, or within a longer --timeout.
     """
     from etcd_operator.api.units import Quantity
-    from kubectl_etcd.commands.backups import restore_backup, roll_back
-    from kubectl_etcd.commands.point_in_time import restore_to_target
-    from kubectl_etcd.commands.store import restore_stored_backup
+    from kubectl_etcd.commands.restore import restore_data, roll_back
     from kubectl_etcd.commands.upload import restore_file
-    from kubectl_etcd.model.recovery_windows import parse_target
 
     if sum(map(bool, (backup or to, latest, file, rollback))) != 1:
         raise BadParameter("Specify exactly one of --from, --latest, --to, --from-file and --rollback.")
-    if schedule and (not to or store or backup):
-        raise BadParameter("--schedule requires --to, without --store or --from.")
-    try:
-        target = parse_target(to, datetime.now(UTC)) if to else None
-    except ValueError as error:
-        raise BadParameter(str(error)) from None
-    if store and (file or rollback):
-        raise BadParameter("--store requires --from, --latest or --to.")
+    if (schedule or store) and (file or rollback):
+        raise BadParameter("--schedule and --store require --from, --latest or --to.")
+    data = _data_options(schedule, store, backup, identity_secret, flag="--to", value=to)
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
     if not file and (storage_class is not None or storage_size is not None):
@@ -325,30 +344,6 @@ def restore(
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(ctx.obj, name, options, restore_name=restore_name)
-    elif target:
-        restore_to_target(
-            ctx.obj,
-            name,
-            options,
-            target=target,
-            schedule_name=schedule,
-            file=store,
-            base=backup,
-            restore_name=restore_name,
-            safety_snapshot=safety_snapshot,
-            identity_secret=identity_secret,
-        )
-    elif store:
-        restore_stored_backup(
-            ctx.obj,
-            name,
-            options,
-            file=store,
-            source=backup,
-            restore_name=restore_name,
-            safety_snapshot=safety_snapshot,
-            identity_secret=identity_secret,
-        )
     elif file:
         restore_file(
             ctx.obj,
@@ -364,15 +359,7 @@ def restore(
             storage_size=claim_size,
         )
     else:
-        restore_backup(
-            ctx.obj,
-            name,
-            options,
-            source=backup,
-            restore_name=restore_name,
-            safety_snapshot=safety_snapshot,
-            identity_secret=identity_secret,
-        )
+        restore_data(ctx.obj, name, options, data=data, restore_name=restore_name, safety_snapshot=safety_snapshot)
 
 
 @command
@@ -393,12 +380,14 @@ def undelete(
         ),
     ] = None,
     backup: Annotated[
-        str | None, Option("--from", metavar="BACKUP", help="EtcdBackup to read, or an EtcdBackupSchedule.")
+        str | None, Option("--from", metavar="BACKUP", help="Backup to read. With --at, the backup to start from.")
     ] = None,
     at: Annotated[
         str | None,
-        Option(metavar="TARGET", help='Read a time such as 2026-01-31T14:02:00Z or "10m ago", or a revision.'),
+        Option(metavar="TARGET", help='Read a time such as 2026-01-31T14:02:00Z or "10m ago", a revision, or latest.'),
     ] = None,
+    schedule: Schedule = None,
+    store: StoreFile = None,
     replace: Annotated[
         bool, Option("--replace", help="Also overwrite and delete keys, so that --prefix equals the backup.")
     ] = False,
@@ -413,12 +402,11 @@ def undelete(
     """Bring back deleted objects or keys, without rewinding the others.
 
     etcd and its API servers keep running. The command shows a preview and asks for confirmation. It creates only the
-    keys that are missing. With a schedule, --from reads its latest backup, and --at its continuous backup.
+    keys that are missing. Choose a backup or a time before the deletion. The latest point can already lack the keys.
 
     --replace returns one tenant to the backup. Stop that tenant's API servers first. A safety snapshot is taken.
     """
     from kubectl_etcd.commands.undelete import undelete_keys
-    from kubectl_etcd.model.recovery_windows import parse_target
 
     fields = {
         "prefix": prefix,
@@ -432,20 +420,14 @@ def undelete(
         raise BadParameter("--replace requires --prefix, without --kube-namespace or --resource.")
     if not backup and not at:
         raise BadParameter("Specify --from or --at.")
-    try:
-        target = parse_target(at, datetime.now(UTC), "--at") if at else None
-    except ValueError as error:
-        raise BadParameter(str(error)) from None
     undelete_keys(
         ctx.obj,
         name,
         ChangeOptions(wait, _seconds(timeout), dry_run, output, yes),
         keys=keys,
         mode="Replace" if replace else "Missing",
-        source=backup,
-        target=target,
+        data=_data_options(schedule, store, backup, identity_secret, flag="--at", value=at),
         restore_name=restore_name,
-        identity_secret=identity_secret,
     )
 
 

@@ -6,7 +6,7 @@ import sys
 
 from kubectl_etcd.app import app
 from kubectl_etcd.completion import completions
-from kubectl_etcd.errors import CommandError
+from kubectl_etcd.errors import CommandError, break_after_commands
 from kubectl_etcd.model.arguments import format_flags, split_global_flags
 
 
@@ -19,7 +19,8 @@ def main() -> None:
     try:
         app([*format_flags(flags), *arguments], prog_name="kubectl etcd")
     except (CommandError, OSError) as error:
-        sys.exit(f"error: {' '.join(str(error).split())}")
+        message = " ".join(str(error).split())
+        sys.exit(f"error: {break_after_commands(message)}")
 
 
 def complete() -> None:

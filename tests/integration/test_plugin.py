@@ -155,8 +155,8 @@ def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, k
     set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
     assert RECIPIENT in plugin.run("backup", "a", "--dry-run")
     assert re.search(r"ENCRYPTED.*\n.* yes ", plugin.run("backups", "a"))
-    assert "Pass --identity-secret" in plugin.try_run("restore", "a", "--latest", "--yes").stderr
-    assert "name: age-keys" in plugin.run("restore", "a", "--latest", "--identity-secret", "age-keys", "--dry-run")
+    assert "Pass --identity-secret" in plugin.try_run("restore", "a", "--from", "b", "--yes").stderr
+    assert "name: age-keys" in plugin.run("restore", "a", "--from=b", "--identity-secret", "age-keys", "--dry-run")
 
 
 @pytest.mark.slow
@@ -166,7 +166,7 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
     set_status(kubectl, "etcdcluster/a", lost_quorum_status())
     before = stored(kubectl)
     for line, change in [
-        ("restore a --latest", "backupRef"),
+        ("restore a --from b", "backupRef"),
         ("recover a --from a-2", "forceFrom: a-2"),
         ("rotate-ca a --ca peer", ROTATE_PEER),
     ]:

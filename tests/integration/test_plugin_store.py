@@ -1,10 +1,13 @@
-"""Runs `kubectl etcd backups --store` and `restore --store` against a real API server.
+"""Runs the forms of `kubectl etcd backups` and `restore` that read a store, against a real API server.
 
 There is no kubelet. A wrapper around kubectl runs the real agent when the plugin first asks for its pod.
 """
 
 import json
 import os
+import re
+import shlex
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -12,16 +15,23 @@ import pytest
 from devtools.plugin import Plugin
 from devtools.project import ROOT
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.api.base import API_VERSION, GROUP
+from etcd_operator.core.continuous.segments import Segment, Span, to_milliseconds
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
-from etcd_operator.core.kube.names import MANAGER
+from etcd_operator.core.kube.names import MANAGER, Manifest
+from etcd_operator.core.kube.timestamps import timestamp
 from integration.kubectl import Kubectl
 from integration.test_plugin import assert_one_line_error, kubectl, plugin, set_status
 from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
+from support.plugin import lost_quorum_status
 from support.stored_backups import save_backup
 
 __all__ = ["kubectl", "plugin"]
 pytestmark = pytest.mark.slow
+
+STORE = {"s3": {"bucket": "etcd", "proxyURL": "http://proxy:3128"}}
+SCHEDULE = {"scheduleRef": {"name": "s"}}
 
 WRAPPER = """#!/usr/bin/env bash
 if [[ "$2" == logs ]]; then
@@ -57,14 +67,87 @@ async def store(plugin: Plugin, kubectl: Kubectl, tmp_path: Path, monkeypatch: p
     monkeypatch.setenv("STATUS_PROGRAM", STATUS_PROGRAM)
     monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "backups")}))
     for revision, name in enumerate(("monday", "friday"), 1000):
-        await save_backup(Folder(tmp_path / "backups"), name, revision=revision)
-    (tmp_path / "store.yaml").write_text("s3: {bucket: etcd, proxyURL: 'http://proxy:3128'}")
+        await save_backup(Folder(tmp_path / "backups"), name, revision=revision, namespace=plugin.namespace)
+    (tmp_path / "store.yaml").write_text(json.dumps(STORE))
     return tmp_path / "store.yaml"
+
+
+@pytest.fixture
+async def recording(plugin: Plugin, kubectl: Kubectl, store: Path, tmp_path: Path) -> None:
+    """Schedule `s` has taken a backup at revision 1002, and recorded 40 more writes. The backup has no EtcdBackup."""
+    spec = {"clusterRef": {"name": "a"}, "schedule": "@daily", "store": STORE, "continuous": {"enabled": True}}
+    manifest = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}, "spec": spec}
+    kubectl.ok("create", "-f", "-", stdin=manifest)
+    await save_backup(Folder(tmp_path / "backups"), "s-20300101-0000", revision=1002, namespace=plugin.namespace)
+    now_ms = to_milliseconds(datetime.now(UTC))
+    span = Span(
+        timeline=f"{plugin.namespace}.e1", first_revision=1003, last_revision=1042, since_ms=now_ms, until_ms=now_ms
+    )
+    (tmp_path / "backups" / "s.segments").mkdir()
+    (tmp_path / "backups" / "s.segments" / Segment(span=span, checksum="0" * 32, is_encrypted=False).name).touch()
+
+
+def restore(plugin: Plugin, *flags: str | Path) -> tuple[Manifest, str]:
+    """Return spec.from of the request, and what the user is told."""
+    result = plugin.try_run("restore", "a", *flags, "--dry-run", "-o", "json")
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)["spec"]["from"], result.stderr
+
+
+@pytest.mark.usefixtures("recording")
+def test_latest_includes_the_recorded_writes(plugin: Plugin, kubectl: Kubectl) -> None:
+    plugin.run("backup", "a", "--name=s-20300101-0000")
+    set_status(kubectl, "etcdbackup/s-20300101-0000", {"phase": "Completed", "revision": 1002})
+    set_status(kubectl, "etcdcluster/a", lost_quorum_status("DataMissing"))
+    source, text = restore(plugin, "--latest")
+    assert source == SCHEDULE
+    assert "(revision: 1002, keys: 100) and the recorded writes up to revision 1042" in text
+
+
+@pytest.mark.usefixtures("recording")
+def test_backups_without_an_etcdbackup_are_found(plugin: Plugin) -> None:
+    hint = plugin.try_run("backups", "a").stderr.splitlines()[-1]
+    result = plugin.try_run(*shlex.split(hint)[2:])
+    assert "monday" in result.stdout
+    assert "The latest point is revision 1042" in result.stderr
+    assert restore(plugin, "--from=monday")[0] == SCHEDULE | {"name": "monday"}
+
+
+@pytest.mark.usefixtures("recording")
+@pytest.mark.parametrize("place", ["scheduleRef", "store"])
+async def test_each_command_of_a_refusal_works(plugin: Plugin, store: Path, tmp_path: Path, place: str) -> None:
+    await save_backup(Folder(tmp_path / "backups"), "other", revision=7, cluster_id="e2", namespace=plugin.namespace)
+    refusal = plugin.try_run("restore", "a", "--latest", "--yes", *(["--store", store] if place == "store" else []))
+    assert refusal.returncode == 1
+    commands = re.findall("`kubectl etcd (.*)`", refusal.stderr)
+    sources = [json.loads(plugin.run(*shlex.split(line), "--dry-run", "-ojson"))["spec"]["from"] for line in commands]
+    assert all(source.keys() == {place, "name", "revision"} for source in sources)
+    assert {(source["name"], source["revision"]) for source in sources} == {("s-20300101-0000", 1042), ("other", 7)}
+
+
+@pytest.mark.usefixtures("recording")
+def test_user_who_may_not_create_pods_restores_without_a_preview(plugin: Plugin, kubectl: Kubectl) -> None:
+    kinds = ("etcdclusters", "etcdbackups", "etcdbackupschedules", "etcdrestores")
+    kubectl.ok("create", "role", "r", "--verb=get,list,create", *(f"--resource={kind}.{GROUP}" for kind in kinds))
+    kubectl.ok("create", "rolebinding", "r", "--role=r", "--user=tenant")
+    source, text = restore(plugin, "--latest", "--as=tenant")
+    assert (source, "There is no preview" in text) == (SCHEDULE, True)
+
+
+@pytest.mark.usefixtures("recording")
+def test_later_backup_in_another_store_is_not_ignored(plugin: Plugin, kubectl: Kubectl) -> None:
+    plugin.run("backup", "a", "--claim=elsewhere", "--name=later")
+    status = {"phase": "Completed", "clusterID": "e1", "revision": 2000, "keys": 100}
+    set_status(kubectl, "etcdbackup/later", status | {"startedAt": timestamp(datetime.now(UTC) + timedelta(minutes=1))})
+    refusal = plugin.try_run("restore", "a", "--latest", "--yes")
+    assert (refusal.returncode, "--from later`" in refusal.stderr) == (1, True)
+    source, text = restore(plugin, "--schedule=s", "--latest")
+    assert (source, "Warning: Another store has later data" in text) == (SCHEDULE, True)
 
 
 def test_stored_backups_are_listed_and_verified(plugin: Plugin, kubectl: Kubectl, store: Path, tmp_path: Path) -> None:
     _, monday, friday = plugin.run("backups", "--store", store).splitlines()
-    assert monday.split()[:3] == ["monday", "ns/a", "3.7.3"]
+    assert monday.split()[:3] == ["monday", f"{plugin.namespace}/a", "3.7.3"]
     assert friday.endswith("Latest")
     next((tmp_path / "backups").glob("monday.*.zst")).write_bytes(b"damaged")
     result = plugin.try_run("backups", "--store", store, "--verify")
@@ -79,11 +162,10 @@ def test_agent_of_another_version_is_named(plugin: Plugin, store: Path, monkeypa
     assert (result.returncode, "has the version of this plugin" in result.stderr) == (1, True)
 
 
-def test_restore_names_the_backup_that_the_user_confirmed(plugin: Plugin, store: Path) -> None:
-    result = plugin.try_run("restore", "a", "--store", store, "--latest", "--yes", "-o", "json")
-    assert "All data is replaced with backup friday" in result.stderr
-    location = json.loads(result.stdout)["spec"]["from"]
-    assert (location["name"], location["store"]["s3"]["proxyURL"]) == ("friday", "http://proxy:3128")
+def test_latest_is_previewed_but_not_submitted_as_a_choice(plugin: Plugin, store: Path) -> None:
+    source, text = restore(plugin, "--store", store, "--latest")
+    assert "All data is replaced with backup friday" in text
+    assert (list(source), source["store"]["s3"]["proxyURL"]) == (["store"], "http://proxy:3128")
 
 
 def test_image_comes_only_from_a_pod_that_is_authorized_as_the_operator(

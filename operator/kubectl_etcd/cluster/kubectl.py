@@ -30,9 +30,9 @@ _DRAIN_TIMEOUT_FACTOR = 10
 class KubectlError(CommandError):
     """kubectl failed. `reason` is the API server's reason, such as Forbidden, or "" if it gave none."""
 
-    def __init__(self, stderr: str) -> None:
+    def __init__(self, stderr: str, *, reason: str = "") -> None:
         message = " ".join(line.strip() for line in stderr.splitlines() if line and not _NOISE.match(line))
-        self.reason = ""
+        self.reason = reason
         if match := re.match(r"Error from server \((\w+)\): ", message):
             self.reason = match[1]
             message = message[match.end() :]

@@ -1,4 +1,4 @@
-"""`kubectl etcd backup`, `backups` and `restore`."""
+"""`kubectl etcd backup` and `backups`."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -7,7 +7,6 @@ from pathlib import Path
 from etcd_operator.api.backup import EtcdBackup, Verification
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
@@ -17,20 +16,13 @@ from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import read_store
-from kubectl_etcd.model import consequences, progress
+from kubectl_etcd.model import progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
-from kubectl_etcd.model.backups import (
-    backup_table,
-    choose_decryption,
-    choose_encryption,
-    choose_latest,
-    default_template,
-    generated_name,
-    restore_timeout,
-    taken_at,
-)
+from kubectl_etcd.model.backups import backup_table, choose_encryption, default_template, generated_name, taken_at
 from kubectl_etcd.model.members import is_hibernated
 from kubectl_etcd.model.recovery_windows import Windows, windows_view
+
+_STORE_HINT = "Backups outlive their EtcdBackups. To list those in a store, pass --store."
 
 
 def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, output: Output | None) -> None:
@@ -38,9 +30,13 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
         manifests = objects.manifests_for(kubectl, EtcdBackup, name)
     else:
         manifests = kubectl.items(objects.resource_name(EtcdBackup), all_namespaces=all_namespaces)
-    if name and not manifests:
-        # Fail if the cluster does not exist, so that a misspelled name is not reported as having no backups.
-        objects.get_manifest(kubectl, EtcdCluster, name)
+    schedules = [] if all_namespaces else _read_schedules(kubectl, name)
+    if name and not (manifests or schedules or kubectl.items(f"{objects.resource_name(EtcdCluster)}/{name}")):
+        # A misspelled name must not be reported as having no backups.
+        raise CommandError(
+            f"EtcdCluster {name} was not found in namespace {kubectl.current_namespace()}, and has no EtcdBackup "
+            f"there. {_STORE_HINT}"
+        )
     manifests.sort(key=lambda raw: taken_at(objects.parse(EtcdBackup, raw)))
     if output:
         print(terminal.serialize({"apiVersion": "v1", "kind": "List", "items": manifests}, output))
@@ -48,19 +44,24 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
         backups = [objects.parse(EtcdBackup, raw) for raw in manifests]
         print(terminal.render(backup_table(backups, datetime.now(UTC), all_namespaces=all_namespaces)))
     else:
-        terminal.note("No backups were found.")
-    if not output and not all_namespaces:
-        print_windows(_recovery_windows(kubectl, name))
+        terminal.note("No EtcdBackups were found." if schedules else f"No EtcdBackups were found. {_STORE_HINT}")
+    if output:
+        return
+    print_windows({item.metadata.name: windows for item in schedules if (windows := item.status.recovery_windows)})
+    if schedules:
+        terminal.note("\nA store can also have backups whose EtcdBackups were lost. To list all that it has, run:")
+    for schedule in schedules:
+        scope = kubectl.scope(schedule.metadata.namespace)
+        terminal.note(f"  kubectl etcd backups {scope} --schedule {schedule.metadata.name}")
 
 
-def _recovery_windows(kubectl: Kubectl, cluster: str | None) -> Windows:
+def _read_schedules(kubectl: Kubectl, cluster: str | None) -> list[EtcdBackupSchedule]:
     try:
         schedules = objects.list_all(kubectl, EtcdBackupSchedule)
     except KubectlError as error:
         terminal.note(f"The recovery windows are unknown: {error}")
-        return {}
-    related = (schedule for schedule in schedules if cluster in (None, schedule.spec.cluster_ref.name))
-    return {item.metadata.name: windows for item in related if (windows := item.status.recovery_windows)}
+        return []
+    return [schedule for schedule in schedules if cluster in (None, schedule.spec.cluster_ref.name)]
 
 
 def print_windows(windows: Windows) -> None:
@@ -108,59 +109,6 @@ def _find_template(kubectl: Kubectl, cluster: str, schedule: str | None) -> Etcd
     return default_template(schedules, objects.list_for(kubectl, EtcdBackup, cluster))
 
 
-def restore_backup(
-    kubectl: Kubectl,
-    name: str,
-    options: ChangeOptions,
-    *,
-    source: str | None,
-    restore_name: str | None,
-    safety_snapshot: bool,
-    identity_secret: str | None,
-) -> None:
-    """Restore the EtcdBackup named `source`, or the latest one if `source` is None."""
-    cluster = get_restorable_cluster(kubectl, name)
-    backup = _choose_backup(kubectl, cluster, source)
-    decryption = choose_decryption(backup, identity_secret)
-    check_no_unfinished_restore(kubectl, name)
-    effects = consequences.of_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
-    changes.confirm(kubectl, cluster, effects, options)
-    spec: Manifest = {"from": {"backupRef": {"name": backup.metadata.name}}, "safetySnapshot": safety_snapshot}
-    spec |= restore_timeout(options.timeout_seconds)
-    if decryption:
-        spec["decryption"] = decryption
-    result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
-    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
-
-
-def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
-    """Read a cluster. Raises `CommandError` if it cannot be restored in place."""
-    cluster = changes.get_active_cluster(kubectl, name)
-    if cluster.spec.storage.medium == "Memory":
-        raise CommandError(
-            f"EtcdCluster {name} stores its data in memory and cannot be restored in place. "
-            "Create an EtcdCluster with spec.bootstrap.from instead."
-        )
-    return cluster
-
-
-def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
-    """Raise `CommandError` if the cluster has an unfinished EtcdRestore.
-
-    Otherwise, a user who repeats the command after a timeout would queue a second restore.
-    """
-    for other in objects.list_for(kubectl, EtcdRestore, name):
-        if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
-            advice = "It is part of a migration." if other.is_for_migration else "Wait for it, or delete it first."
-            raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
-
-
-def _choose_backup(kubectl: Kubectl, cluster: EtcdCluster, source: str | None) -> EtcdBackup:
-    if source:
-        return get_completed_backup(kubectl, source)
-    return choose_latest(cluster, objects.list_for(kubectl, EtcdBackup, cluster.metadata.name))
-
-
 def get_completed_backup(kubectl: Kubectl, name: str) -> EtcdBackup:
     """Read a backup. Raises `CommandError` unless it is Completed."""
     backup = objects.get(kubectl, EtcdBackup, name)
@@ -168,32 +116,6 @@ def get_completed_backup(kubectl: Kubectl, name: str) -> EtcdBackup:
         phase = backup.status.phase or "Pending"
         raise CommandError(f"EtcdBackup {name} is {phase}. Only a Completed backup can be restored.")
     return backup
-
-
-def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None) -> None:
-    cluster = changes.get_active_cluster(kubectl, name)
-    latest = cluster.status.restore
-    restores = objects.list_for(kubectl, EtcdRestore, name)
-    restore = next((entry for entry in restores if latest and entry.request_id == latest.id), None)
-    if restore is None:
-        raise CommandError(f"EtcdCluster {name} has no EtcdRestore that can be rolled back.")
-    if restore_name not in (None, restore.metadata.name):
-        raise CommandError(f"Only the latest restore, {restore.metadata.name}, can be rolled back.")
-    if restore.status.phase == "RolledBack":
-        raise CommandError(f"The latest restore, {restore.metadata.name}, has already been rolled back.")
-    if restore.is_for_migration:
-        raise CommandError(
-            f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
-            "cluster empty. To cancel an unfinished migration, set its spec.cutover to false."
-        )
-    changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
-    if restore.spec.rollback and restore.status.phase in FINISHED_RESTORE_PHASES and not options.dry_run:
-        # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
-        cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
-        removed = progress.Progress("The earlier request was removed.", done=True)
-        changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds)
-    result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
-    changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)
 
 
 def request_manifest(kind: str, name: str | None, cluster: str, spec: Manifest) -> Manifest:

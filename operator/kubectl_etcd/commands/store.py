@@ -1,121 +1,110 @@
-"""`kubectl etcd backups --store` and `restore --store`, which need no EtcdBackup objects.
+"""Reads the catalog of a store, for a restore and for `kubectl etcd backups --schedule` or `--store`.
 
 A temporary pod reads the store. It has the credentials and the network access that a restore would have.
 """
 
 import json
 import secrets
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import AgentStatus
-from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreTask
-from etcd_operator.core.catalog.listing import StoredBackup
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.log import parse_log
+from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import list_names
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
 from kubectl_etcd.cluster.kubectl import Kubectl
-from kubectl_etcd.commands import changes
-from kubectl_etcd.commands.backups import (
-    check_no_unfinished_restore,
-    get_restorable_cluster,
-    print_windows,
-    request_manifest,
-)
+from kubectl_etcd.commands.backups import print_windows
 from kubectl_etcd.commands.temporary import run_agent
-from kubectl_etcd.errors import CommandError
+from kubectl_etcd.errors import CommandError, break_after_commands
 from kubectl_etcd.files import read_store
-from kubectl_etcd.model import consequences, progress
-from kubectl_etcd.model.arguments import ChangeOptions, Output
-from kubectl_etcd.model.backups import restore_timeout
-from kubectl_etcd.model.recovery_windows import Windows, parse_damaged_segments, parse_windows
-from kubectl_etcd.model.stored_backups import choose_stored_backup, parse_listing, stored_backup_table
+from kubectl_etcd.model.arguments import Output
+from kubectl_etcd.model.recovery_windows import windows_of
+from kubectl_etcd.model.sources import Inventory, Place, restore_command
+from kubectl_etcd.model.stored_backups import describe_latest, stored_backup_table
 
 #: Ends a pod that hangs, or whose plugin was killed.
 _LIST_DEADLINE_SECONDS, _VERIFY_DEADLINE_SECONDS = 1800, 24 * 3600
 
 
-@dataclass(frozen=True, slots=True)
-class Catalog:
-    """What a store has. The backups are sorted oldest first. Only a verification finds damaged segments."""
+def read_inventory(kubectl: Kubectl) -> Inventory:
+    return Inventory(
+        namespace=kubectl.current_namespace(),
+        clusters=objects.list_all(kubectl, EtcdCluster),
+        schedules=objects.list_all(kubectl, EtcdBackupSchedule),
+        backups=objects.list_all(kubectl, EtcdBackup),
+    )
 
-    backups: list[StoredBackup]
-    windows: Windows
-    damaged_segments: list[str]
+
+def read_place(kubectl: Kubectl, schedule: str | None, file: Path | None) -> Place | None:
+    """Return the place that --schedule or --store names, or None without them. Raises `CommandError`."""
+    if schedule:
+        return Place.of_schedule(objects.get(kubectl, EtcdBackupSchedule, schedule))
+    return Place(store=read_store(file), flags=("--store", str(file))) if file else None
 
 
 def list_stored_backups(
-    kubectl: Kubectl, name: str | None, file: Path, *, verify: bool, image: str | None, output: Output | None
+    kubectl: Kubectl, name: str | None, place: Place, *, verify: bool, image: str | None, output: Output | None
 ) -> None:
     """Print the backups in a store. Raises `CommandError` if `verify` is set and a file cannot be restored.
 
     Args:
-        name: The EtcdCluster whose settings for helper pods apply, or None for the defaults.
+        name: The EtcdCluster whose settings for helper pods apply. The default is that of the schedule, if it exists.
     """
-    store = read_store(file)
     cluster = objects.get(kubectl, EtcdCluster, name) if name else None
+    if place.schedule and not cluster:
+        found = kubectl.items(f"{objects.resource_name(EtcdCluster)}/{place.schedule.spec.cluster_ref.name}")
+        cluster = objects.parse(EtcdCluster, found[0]) if found else None
     agent = AgentStatus(image=image) if image else find_agent(kubectl)
-    catalog = read_catalog(kubectl, store, cluster, agent, verify=verify)
-    backups, windows = catalog.backups, catalog.windows
-    if output:
-        items = [json.loads(backup.to_json()) for backup in backups]
-        periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
-        print(terminal.serialize({"items": items, "recoveryWindows": periods}, output))
-    elif backups:
-        print(terminal.render(stored_backup_table(backups, datetime.now(UTC), is_verified=verify)))
-        print_windows(windows)
-    else:
-        hint = "" if store_url(store).endswith("/") else " (if the prefix is a folder, end it with a slash)"
-        terminal.note(f"No backups were found in {store_url(store)}{hint}")
+    catalog, damaged = read_catalog(kubectl, place.store, cluster, agent, verify=verify)
+    query = Query()
+    if cluster or place.schedule:
+        name = cluster.metadata.name if cluster else None
+        command = restore_command(kubectl.scope(kubectl.current_namespace()), name) if name else ""
+        query = read_inventory(kubectl).query(place, name, command)
+    _print_catalog(query.part_of(catalog), query, store_url(place.store), is_verified=verify, output=output)
+    backups = query.part_of(catalog).backups
+    if count := len(catalog.backups) - len(backups):
+        terminal.note(f"The store also has {count} backups of other clusters. To list them, pass --store instead.")
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
         raise CommandError(f"{count} of {len(backups)} backups cannot be restored.")
-    if damaged := catalog.damaged_segments:
+    if damaged:
         raise CommandError(f"The recovery windows omit these damaged segments: {list_names(damaged)}.")
 
 
-def restore_stored_backup(
-    kubectl: Kubectl,
-    name: str,
-    options: ChangeOptions,
-    *,
-    file: Path,
-    source: str | None,
-    restore_name: str | None,
-    safety_snapshot: bool,
-    identity_secret: str | None,
-) -> None:
-    """Restore the stored backup named `source`, or the latest one if `source` is None."""
-    store = read_store(file)
-    cluster = get_restorable_cluster(kubectl, name)
-    check_no_unfinished_restore(kubectl, name)
-    agent = cluster.status.agent or find_agent(kubectl)
-    backup = choose_stored_backup(read_catalog(kubectl, store, cluster, agent, verify=False).backups, source)
-    if backup.recipients and not identity_secret:
-        raise CommandError(f"Backup {backup.name} is encrypted. Pass --identity-secret with the name of its Secret.")
-    effects = consequences.of_stored_restore(cluster, backup, datetime.now(UTC), safety_snapshot=safety_snapshot)
-    changes.confirm(kubectl, cluster, effects, options)
-    spec: Manifest = {"from": {"store": as_json(store), "name": backup.name}, "safetySnapshot": safety_snapshot}
-    spec |= restore_timeout(options.timeout_seconds)
-    if identity_secret:
-        spec["decryption"] = {"identityRef": {"name": identity_secret}}
-    result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
-    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: bool, output: Output | None) -> None:
+    now, windows = datetime.now(UTC), windows_of(catalog)
+    if output:
+        items = [json.loads(backup.to_json()) for backup in catalog.backups]
+        periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
+        print(terminal.serialize({"items": items, "recoveryWindows": periods}, output))
+    elif catalog.backups:
+        latest = select(catalog, query, now)
+        print(terminal.render(stored_backup_table(catalog.backups, latest, now, is_verified=is_verified)))
+        print_windows(windows)
+        terminal.note(f"\n{break_after_commands(describe_latest(latest, now))}")
+    else:
+        subject = f"No backups of {query.cluster.key}" if query.schedule else "No backups"
+        hint = "" if url.endswith("/") else " (if the prefix is a folder, end it with a slash)"
+        terminal.note(f"{subject} were found in {url}{hint}")
 
 
 def read_catalog(
-    kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: AgentStatus, *, verify: bool
-) -> Catalog:
-    """List the store with a temporary pod. Raises `CommandError`."""
+    kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: AgentStatus, *, verify: bool = False
+) -> tuple[Catalog, list[str]]:
+    """List the store with a temporary pod. With `verify`, also return the damaged segments. Raises `CommandError`."""
     spec = cluster.spec if cluster else EtcdClusterSpec()
     task = StoreTask(
         name=f"etcd-backups-{secrets.token_hex(3)}",
@@ -136,8 +125,8 @@ def read_catalog(
             reported.add(position)
 
     policy = task.build_policy({})
-    count, log = run_agent(kubectl, pod, policy, show_position, field="count", outcome="The store was not read")
-    backups = parse_listing(log)
-    if len(backups) != count:
-        raise CommandError(f"The pod's log has only {len(backups)} of {count} backups. The kubelet has rotated it.")
-    return Catalog(backups, parse_windows(log), parse_damaged_segments(log))
+    _, log = run_agent(kubectl, pod, policy, show_position, field="count", outcome="The store was not read")
+    try:
+        return parse_log(log)
+    except ValueError as error:
+        raise CommandError(str(error)) from None

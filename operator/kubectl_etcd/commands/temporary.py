@@ -37,7 +37,8 @@ def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -
         if error.reason in ("Forbidden", "AlreadyExists"):
             deletion.pop_all()
         advice = "Raise the quota, or free some of it." if "exceeded quota" in str(error) else ""
-        raise CommandError(sentences(f"The temporary {kind} {name} was not created: {error}", advice)) from None
+        message = sentences(f"The temporary {kind} {name} was not created: {error}", advice)
+        raise KubectlError(message, reason=error.reason) from None
 
 
 def run_agent(

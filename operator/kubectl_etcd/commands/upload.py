@@ -21,7 +21,8 @@ from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
-from kubectl_etcd.commands.backups import check_no_unfinished_restore, get_restorable_cluster, request_manifest
+from kubectl_etcd.commands.backups import request_manifest
+from kubectl_etcd.commands.restore import check_no_unfinished_restore, get_restorable_cluster
 from kubectl_etcd.commands.temporary import create_temporary, delete_temporary, fit_to_namespace, wait_until_started
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import check_snapshot

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Literal
 
@@ -25,6 +26,18 @@ class ChangeOptions:
     dry_run: bool
     output: Output | None
     yes: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DataOptions:
+    """The flags that select the data to restore. Without `backup`, `time` and `revision`, that is the latest."""
+
+    schedule: str | None = None
+    store: Path | None = None
+    backup: str | None = None
+    time: datetime | None = None
+    revision: int | None = None
+    identity_secret: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

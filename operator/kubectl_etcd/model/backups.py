@@ -1,4 +1,4 @@
-"""Chooses and lists backups."""
+"""Lists EtcdBackups, and derives the settings of new backups and restores from them."""
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
@@ -6,7 +6,6 @@ from datetime import UTC, datetime
 from rich.table import Table
 
 from etcd_operator.api.backup import EtcdBackup, Verification
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.restore import (
     DEFAULT_RESTORE_TIMEOUT,
@@ -17,7 +16,7 @@ from etcd_operator.api.restore import (
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.restorable import contents_of
-from etcd_operator.core.backup.succession import HOLD_EXPLANATION, compare_backups, describe_backups, restorable_series
+from etcd_operator.core.backup.succession import restorable_series
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.errors import CommandError
@@ -29,29 +28,7 @@ def taken_at(backup: EtcdBackup) -> datetime:
 
 
 def latest_backup(backups: Iterable[EtcdBackup]) -> EtcdBackup | None:
-    """Return the newest backup that is suitable for a restore. To restore it, use `choose_latest` instead."""
-    series = _backup_series(backups)
-    return series[-1] if series else None
-
-
-def choose_latest(cluster: EtcdCluster, backups: Iterable[EtcdBackup]) -> EtcdBackup:
-    """Return the backup for --latest. Raises `CommandError` if there is none, or if it may lack earlier data."""
-    name, series = cluster.metadata.name, _backup_series(backups)
-    if not series:
-        raise CommandError(
-            f"EtcdCluster {name} has no backup for --latest. Use kubectl etcd backups to list all backups."
-        )
-    contents = [contents_of(backup) for backup in series]
-    if held := compare_backups(contents).held:
-        raise CommandError(
-            f"The latest backup of EtcdCluster {name} may lack the data of earlier ones. {HOLD_EXPLANATION} "
-            f"The candidates, oldest first, are {describe_backups((*held, contents[-1]))}. Choose one with --from."
-        )
-    return series[-1]
-
-
-def _backup_series(backups: Iterable[EtcdBackup]) -> list[EtcdBackup]:
-    """Return the `restorable_series` of the completed backups.
+    """Return the newest EtcdBackup that is suitable for a restore. Its store can have later data.
 
     Safety snapshots are excluded. A restore takes such a backup of the old data, which the user chose to replace.
     """
@@ -62,7 +39,8 @@ def _backup_series(backups: Iterable[EtcdBackup]) -> list[EtcdBackup]:
         and not backup.metadata.deletion_timestamp
         and SAFETY_SNAPSHOT_LABEL not in backup.metadata.labels
     }
-    return [completed[contents.name] for contents in restorable_series(map(contents_of, completed.values()))]
+    series = restorable_series(map(contents_of, completed.values()))
+    return completed[series[-1].name] if series else None
 
 
 def default_template(
@@ -117,7 +95,8 @@ def identity_reference(encryption: Encryption | None, identity_secret: str | Non
     if encryption and encryption.identity_ref:
         return {"name": encryption.identity_ref.name}
     raise CommandError(
-        "The backup is encrypted. Pass --identity-secret with the name of a Secret that has the age private key."
+        "The backup is encrypted. Pass --identity-secret with the name of a Secret that has the age private key. "
+        "To create one in the cluster's namespace, run: kubectl create secret generic NAME --from-file=KEY_FILE"
     )
 
 

@@ -1,6 +1,6 @@
 """Describes the effects of destructive commands. Each function returns the lines that the user confirms."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import datetime
 from pathlib import PurePath
 
@@ -8,15 +8,14 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
-from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.source import Source
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.lineage import cluster_lineage
-from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.catalog.selection import Point
 from etcd_operator.core.kube.names import OLD_DATA
-from etcd_operator.core.kube.timestamps import parse_timestamp
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.backups import taken_at
@@ -32,63 +31,67 @@ _BACKUP_WARNINGS = {
 }
 
 
-def of_restore(cluster: EtcdCluster, backup: EtcdBackup, now: datetime, *, safety_snapshot: bool) -> list[str]:
+def of_restore(
+    cluster: EtcdCluster, source: Source, data: EtcdBackup | Point | None, now: datetime, *, safety_snapshot: bool
+) -> list[str]:
+    """`data` is what the source means now, or None if that is unknown."""
+    if isinstance(data, EtcdBackup):
+        lines = _of_backup(cluster, data, now)
+    elif data:
+        lines = _of_point(cluster, data, now)
+    else:
+        lines = _of_unknown_point(source, now)
+    if source.is_latest and data and cluster.status.phase != "QuorumLost":
+        lines.append("If the store receives later writes before the restore starts, they are restored too.")
+    return [*lines, _OUTAGE, _safety_snapshot(safety_snapshot)]
+
+
+def _of_backup(cluster: EtcdCluster, backup: EtcdBackup, now: datetime) -> list[str]:
     status = backup.status
     keys = "" if status.keys is None else f", keys: {status.keys}"
-    lines = [
+    origin = f"{backup.metadata.namespace}/{backup.spec.cluster_ref.name}"
+    return [
         f"All data is replaced with backup {backup.metadata.name} (revision: {status.revision}{keys}).",
         f"All writes after {moment(taken_at(backup), now)} are lost.",
-        _OUTAGE,
-        _safety_snapshot(safety_snapshot),
+        *_origin_warning(cluster, origin, status.cluster_id),
+        *([_BACKUP_WARNINGS[status.warning]] if status.warning else []),
     ]
-    if backup.spec.cluster_ref.name != cluster.metadata.name:
-        lines.append(f"Warning: The backup is from another EtcdCluster, {backup.spec.cluster_ref.name}.")
-    elif status.cluster_id not in cluster_lineage(cluster.status):
-        lines.append("Warning: The backup is from an EtcdCluster with this name, but unrelated to the current data.")
-    if status.warning:
-        lines.append(_BACKUP_WARNINGS[status.warning])
+
+
+def _of_point(cluster: EtcdCluster, point: Point, now: datetime) -> list[str]:
+    base = point.base
+    data = f"backup {base.name} (revision: {base.revision}, keys: {base.keys})"
+    if point.needs_replay:
+        end = f"revision {point.revision}" if point.revision else timestamp(point.time)
+        data += f" and the recorded writes up to {end}"
+    lines = [f"All data is replaced with {data}.", f"All writes after {moment(point.time, now)} are lost."]
+    if point.note:
+        lines.append(point.note)
+    if point.needs_replay:
+        lines.append("Users and roles that you manage yourself return to their state in that backup.")
+    lines += _origin_warning(cluster, base.cluster_key, base.cluster_id)
+    if base.corrupt or not base.confirmed:
+        lines.append(_BACKUP_WARNINGS["Corrupt" if base.corrupt else "WithoutQuorum"])
     return lines
 
 
-def of_stored_restore(
-    cluster: EtcdCluster, backup: BackupManifest, now: datetime, *, safety_snapshot: bool
-) -> list[str]:
-    lines = [
-        f"All data is replaced with backup {backup.name} (revision: {backup.revision}, keys: {backup.keys}).",
-        f"All writes after {moment(parse_timestamp(backup.started_at), now)} are lost.",
-        _OUTAGE,
-        _safety_snapshot(safety_snapshot),
-    ]
-    if backup.cluster_id not in cluster_lineage(cluster.status):
-        lines.append(
-            f"Warning: The backup is from {backup.namespace}/{backup.cluster}, and unrelated to the current data."
-        )
-    if backup.corrupt or not backup.confirmed:
-        lines.append(_BACKUP_WARNINGS["Corrupt" if backup.corrupt else "WithoutQuorum"])
-    return lines
+def _of_unknown_point(source: Source, now: datetime) -> list[str]:
+    if source.time or source.revision:
+        end = moment(source.time, now) if source.time else f"revision {source.revision}"
+        return [f"All data is replaced with its state at {end}.", "All later writes are lost."]
+    data = f"backup {source.name}" if source.name else "the latest data in the store"
+    return [f"All data is replaced with {data}.", "All later writes are lost."]
 
 
-def of_point_in_time(
-    target: Source, windows: Sequence[RecoveryWindow], now: datetime, *, safety_snapshot: bool
-) -> list[str]:
-    """`windows` is empty if the recovery windows are unknown."""
-    loss = "Warning: All writes after the end of the recording are lost. To see it, run kubectl etcd backups."
-    if target.time:
-        loss = f"All writes after {moment(target.time, now)} are lost."
-    elif target.revision:
-        loss = f"All writes after revision {target.revision} are lost."
-    elif windows:
-        end = max(window.end or now for window in windows)
-        loss = f"Warning: The recording ends at {moment(end, now)}. All later writes are lost."
-        if end == now:
-            loss = "The writes that the recorder has not stored when the replay starts are lost."
-    return [
-        "All data is replaced with a backup and the revisions that were recorded after it.",
-        loss,
-        "Users and roles that you manage yourself return to their state in that backup.",
-        _OUTAGE,
-        _safety_snapshot(safety_snapshot),
-    ]
+def _origin_warning(cluster: EtcdCluster, origin: str, cluster_id: str | None) -> list[str]:
+    if origin != f"{cluster.metadata.namespace}/{cluster.metadata.name}":
+        return [f"Warning: The backup is from another EtcdCluster, {origin}."]
+    if cluster.status.bootstrap and cluster_id not in cluster_lineage(cluster.status):
+        return [
+            "Warning: The backup is from an EtcdCluster with this name, but unrelated to the current data. "
+            "That is expected if the cluster was created again."
+        ]
+    return []
 
 
 def of_file_restore(
@@ -109,7 +112,7 @@ def of_file_restore(
 
 def _safety_snapshot(is_enabled: bool) -> str:
     if is_enabled:
-        return "The current data is backed up first. Otherwise, the restore starts only if no member has any data."
+        return "The current data is backed up first. If that fails, the restore starts only if no member has any data."
     return "The current data is not backed up first."
 
 

@@ -31,7 +31,8 @@ def preview_view(restore: EtcdKeyRestore, now: datetime) -> Group:
     actions = ("create", "overwrite", "delete", "skip") if restore.spec.mode == "Replace" else ("create", "skip")
     rows = ([counts.name, *(getattr(counts, action) for action in actions)] for counts in preview.resources)
     taken = f", as of {moment(source.time, now)}" if source.time else ""
-    lines: list[RenderableType] = [Text(f"Backup {source.location.stored_name}{taken}", "bold"), ""]
+    replayed = f" and the recorded writes up to revision {source.location.revision}" if source.location.revision else ""
+    lines: list[RenderableType] = [Text(f"Backup {source.location.stored_name}{replayed}{taken}", "bold"), ""]
     lines.append(table(["RESOURCE", *map(str.upper, actions)], rows))
     if preview.conflicts:
         lines += ["", Text("Conflicts:", "bold yellow"), *(Text(f"  {text}") for text in preview.conflicts)]

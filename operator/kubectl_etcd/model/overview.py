@@ -214,7 +214,8 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
         return  # The data may be intact, and the status says how to repair the volume.
     if Reason.NO_LEADER in reasons:
         yield "Only if the failed members cannot return, recover from a survivor", f"etcd recover {name} --wait"
-    if latest_backup(overview.backups or ()):
+    # A schedule's store can have backups even if all EtcdBackups were lost.
+    if overview.schedules or latest_backup(overview.backups or ()):
         yield "Only if the data of all members is lost, restore a backup", f"etcd restore {name} --latest --wait"
 
 

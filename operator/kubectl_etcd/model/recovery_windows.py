@@ -1,6 +1,5 @@
-"""Parses and checks the target of `restore --to`, and draws the recovery windows."""
+"""Parses the target of `restore --to`, and draws the recovery windows."""
 
-import json
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
@@ -9,11 +8,10 @@ from rich.console import Group
 from rich.text import Text
 
 from etcd_operator.api.continuous import RecoveryWindow
-from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.api.source import Source
-from etcd_operator.core.continuous.protocol import DAMAGED_LINE_PREFIX, WINDOW_LINE_PREFIX
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.continuous.segments import cluster_id_of
+from etcd_operator.core.continuous.windows import Base, Target, find_windows
 from etcd_operator.core.kube.timestamps import timestamp
-from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import duration, relative, table
 
 TIMELINE_COLUMNS = 60
@@ -23,16 +21,16 @@ _AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)?
 Windows = Mapping[str, Sequence[RecoveryWindow]]
 
 
-def parse_target(text: str, now: datetime, flag: str = "--to") -> Source:
+def parse_target(text: str, now: datetime, flag: str = "--to") -> Target:
     """Parse the value of the flag. Raises ValueError."""
     if text == "latest":
-        return Source()
+        return Target()
     if re.fullmatch("[1-9][0-9]{0,14}", text):
-        return Source(revision=int(text))
+        return Target(revision=int(text))
     if (match := _AGO.fullmatch(text)) and any(match.groups()):
         days, hours, minutes, seconds = (int(part or 0) for part in match.groups())
         age = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-        return Source(time=(now - age).replace(microsecond=0))
+        return Target(time=(now - age).replace(microsecond=0))
     try:
         time = datetime.fromisoformat(text.replace(" UTC", "Z"))
     except ValueError:
@@ -41,61 +39,20 @@ def parse_target(text: str, now: datetime, flag: str = "--to") -> Source:
         ) from None
     if time.tzinfo is None:
         raise ValueError(f"The time in {flag} has no time zone. Append Z for UTC, or an offset such as +01:00.")
-    return Source(time=time.astimezone(now.tzinfo).replace(microsecond=0))
+    return Target(time=time.astimezone(now.tzinfo).replace(microsecond=0))
 
 
-def choose_schedule(schedules: Sequence[EtcdBackupSchedule], cluster: str, flag: str) -> EtcdBackupSchedule:
-    """Return the only schedule that has recorded something. Raises `CommandError`. `flag` selects a schedule."""
-    recorded = [schedule for schedule in schedules if schedule.status.recovery_windows]
-    if not recorded:
-        raise CommandError(
-            f"No schedule of EtcdCluster {cluster} has a recovery window. Recording requires spec.continuous.enabled. "
-            "To restore a backup instead, pass --from and no time. "
-            "If the schedule was deleted, run kubectl etcd restore with --store."
-        )
-    if len(recorded) > 1:
-        names = ", ".join(schedule.metadata.name for schedule in recorded)
-        raise CommandError(f"The schedules {names} have recovery windows. Choose one with {flag}.")
-    return recorded[0]
-
-
-def check_target(
-    target: Source, windows: Sequence[RecoveryWindow], now: datetime, *, may_be_longer: bool = False
-) -> None:
-    """Raise `CommandError` if the target is a time outside the windows. Only the replay can check a revision.
-
-    Args:
-        may_be_longer: The windows are from a status. Without a recorder, it understates the end of the last one.
-    """
-    time = target.time
-    if time is None or any(window.start <= time <= (window.end or now) for window in windows):
-        return
-    if time > now:
-        raise CommandError(f"{timestamp(time)} is in the future.")
-    earlier = max((window.end for window in windows if window.end and window.end < time), default=None)
-    later = min((window.start for window in windows if window.start > time), default=None)
-    if may_be_longer and earlier and not later:
-        return
-    nearest = " or ".join(f"--to {timestamp(point)}" for point in (earlier, later) if point)
-    advice = f"The nearest recoverable time is {nearest}." if nearest else "There is no recovery window."
-    if may_be_longer and not earlier:
-        advice += " If the store has earlier backups without an EtcdBackup, run kubectl etcd restore with --store."
-    raise CommandError(f"{timestamp(time)} cannot be recovered. {advice}")
-
-
-def parse_windows(log: str) -> Windows:
-    """Return the windows in the output of the agent's `list`."""
-    windows: dict[str, list[RecoveryWindow]] = {}
-    for line in log.splitlines():
-        if line.startswith(WINDOW_LINE_PREFIX):
-            fields = json.loads(line.removeprefix(WINDOW_LINE_PREFIX))
-            windows.setdefault(fields.pop("schedule"), []).append(RecoveryWindow.model_validate(fields))
-    return windows
-
-
-def parse_damaged_segments(log: str) -> list[str]:
-    """Return the names of the damaged segments in the output of the agent's `list --verify`."""
-    return [line.removeprefix(DAMAGED_LINE_PREFIX) for line in log.splitlines() if line.startswith(DAMAGED_LINE_PREFIX)]
+def windows_of(catalog: Catalog) -> Windows:
+    """Return the windows of each schedule that has any."""
+    bases = [Base.of(manifest) for manifest in catalog.bases]
+    return {
+        schedule: [
+            RecoveryWindow(cluster_id=cluster_id_of(window.timeline), start=window.start, end=window.end)
+            for window in windows
+        ]
+        for schedule, recording in catalog.recordings.items()
+        if (windows := find_windows(bases, recording))
+    }
 
 
 def windows_view(schedule: str, windows: Sequence[RecoveryWindow], now: datetime) -> Group:

@@ -216,7 +216,7 @@ def _last_backup(overview: Overview) -> Text:
         return _UNKNOWN
     backup = latest_backup(overview.backups)
     if backup is None:
-        return Text("none", "yellow")
+        return Text("no EtcdBackup, but the store may have backups" if overview.schedules else "none", "yellow")
     details = (
         backup.metadata.name,
         relative(taken_at(backup), overview.now),

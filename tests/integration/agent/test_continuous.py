@@ -28,6 +28,7 @@ from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -36,7 +37,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS
 from integration.support import until
-from kubectl_etcd.model.recovery_windows import parse_damaged_segments, parse_windows
+from kubectl_etcd.model.recovery_windows import windows_of
 from support.encryption import IDENTITY, RECIPIENT
 
 pytestmark = pytest.mark.slow
@@ -294,9 +295,9 @@ async def test_verification_ends_the_window_at_a_damaged_segment(lab: Lab, capsy
     logs = []
     for verify in (False, True):
         await print_catalog(lab.store, verify=verify)
-        logs.append(capsys.readouterr().out)
-    assert [parse_damaged_segments(log) for log in logs] == [[], [f"{lab.segment_folder.name}/{path.name}"]]
-    unverified, verified = (parse_windows(log).get(SCHEDULE, ()) for log in logs)
+        logs.append(parse_log(capsys.readouterr().out))
+    assert [damaged for _, damaged in logs] == [[], [f"{lab.segment_folder.name}/{path.name}"]]
+    unverified, verified = (windows_of(catalog).get(SCHEDULE, ()) for catalog, _ in logs)
     assert unverified[-1].end is not None
     assert all(window.end and window.end < unverified[-1].end for window in verified)
 

@@ -4,8 +4,10 @@ import subprocess
 import sys
 
 import pytest
+from typer.testing import CliRunner
 
 from devtools.project import ROOT
+from kubectl_etcd.app import app
 from kubectl_etcd.completion import COMPLETE_FILES, NO_FILES, completions
 from kubectl_etcd.model.arguments import parse_timeout, split_global_flags
 
@@ -42,6 +44,20 @@ def test_timeouts() -> None:
 )
 def test_completion(line: str, expected: list[str]) -> None:
     assert [entry.partition("\t")[0] for entry in completions(line.split(" "))] == expected
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "--latest --from=b",
+        "--latest --to=7",
+        "--from=b --to=latest",
+        "--latest --schedule=s --store=f",
+        "--rollback --schedule=s",
+    ],
+)
+def test_contradictory_source_is_a_usage_error(flags: str) -> None:
+    assert CliRunner().invoke(app, ["restore", "a", *flags.split()]).exit_code == 2
 
 
 def test_help_loads_no_slow_library() -> None:

@@ -6,17 +6,20 @@ import pytest
 
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.kube.names import ACCEPT_DATA, DEFRAGMENT
+from etcd_operator.api.source import Source
+from etcd_operator.core.kube.names import DEFRAGMENT
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
-from kubectl_etcd.model.backups import choose_latest, default_template, latest_backup
+from kubectl_etcd.model.backups import default_template, latest_backup
 from kubectl_etcd.model.members import candidate_pods, etcdctl_command
 from support.plugin import NOW, backup, certificate, cluster, condition, days, lost_quorum_status, pod, pods
+
+BY_REFERENCE = Source.model_validate({"backupRef": {"name": "b"}})
 
 
 def restore(phase: str, degraded_reason: str = "AsExpected") -> EtcdRestore:
     status = {"phase": phase, "conditions": [condition("Degraded", degraded_reason)]}
-    return EtcdRestore.model_validate({"spec": {"from": {}}, "status": status})
+    return EtcdRestore.model_validate({"spec": {"clusterRef": {"name": "a"}, "from": {}}, "status": status})
 
 
 def test_latest_backup_skips_unusable_and_replaced_data() -> None:
@@ -35,22 +38,12 @@ def test_latest_backup_skips_a_snapshot_of_a_lagging_member() -> None:
     assert latest_backup([good, backup("lagging", revision=20, warning="WithoutQuorum")]) == good
 
 
-@pytest.mark.parametrize(("cluster_id", "keys"), [("e1", 0), ("e2", 0), ("e2", 5000)])
-def test_latest_backup_is_not_restored_if_it_may_lack_earlier_data(cluster_id: str, keys: int) -> None:
-    real, new = backup("real", age=2, clusterID="e1", keys=900), backup("new", clusterID=cluster_id, keys=keys)
-    current = cluster(bootstrap={"clusterID": cluster_id, "id": "i"})
-    with pytest.raises(CommandError, match=r"real \(900 keys.*new \(.*--from"):
-        choose_latest(current, [new, real])
-    assert choose_latest(current, [real]) == real
-    metadata = new.metadata.model_copy(update={"annotations": {ACCEPT_DATA: cluster_id}})
-    accepted = new.model_copy(update={"metadata": metadata})
-    assert choose_latest(current, [accepted, real]) == accepted
-
-
 def test_restore_confirmation_warns_about_a_backup_of_other_data() -> None:
     current = cluster(bootstrap={"clusterID": "e2", "id": "i"}, restoreHistory=["e1/replaced"])
     for cluster_id, is_warned in (("e1", False), ("f0", True)):
-        lines = consequences.of_restore(current, backup("b", clusterID=cluster_id), NOW, safety_snapshot=True)
+        lines = consequences.of_restore(
+            current, BY_REFERENCE, backup("b", clusterID=cluster_id), NOW, safety_snapshot=True
+        )
         assert ("unrelated" in " ".join(lines)) == is_warned
 
 
@@ -90,10 +83,12 @@ def test_explicit_endpoints_replace_the_default() -> None:
 
 def test_restore_confirmation_shows_the_loss_and_the_risks() -> None:
     text = " ".join(
-        consequences.of_restore(cluster(), backup("b", of="z", warning="Corrupt"), NOW, safety_snapshot=False)
+        consequences.of_restore(
+            cluster(), BY_REFERENCE, backup("b", of="z", warning="Corrupt"), NOW, safety_snapshot=False
+        )
     )
     assert "All writes after 2029-12-31 12:00:00 UTC (24h ago) are lost." in text
-    assert "another EtcdCluster, z" in text
+    assert "another EtcdCluster, team/z" in text
     assert "CORRUPT" in text
     assert "not backed up" in text
 

@@ -7,10 +7,12 @@ import pytest
 from rich.console import Console
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.views import Workload
 from kubectl_etcd import terminal
 from kubectl_etcd.model.overview import Overview, next_steps
 from kubectl_etcd.model.status_view import cluster_view, list_view
+from support import schedules
 from support.plugin import NOW, backup, certificate, cluster, condition, healthy_status, lost_quorum_status, pods
 
 HEALTHY = Overview(
@@ -144,6 +146,13 @@ def test_quorum_loss_suggests_the_safest_command_first(last_member: str, medium:
     lost = cluster({"storage": {"medium": medium}}, **lost_quorum_status(last_member))
     commands = [step.command.split() for step in next_steps(replace(HEALTHY, cluster=lost))]
     assert [words[2] for words in commands if words[1] == "etcd"] == expected
+
+
+def test_restore_is_suggested_although_the_etcdbackups_were_lost() -> None:
+    lost = cluster(**lost_quorum_status("DataMissing"))
+    text = show(cluster=lost, backups=[], schedules=[EtcdBackupSchedule.model_validate(schedules.manifest())])
+    assert "the store may have backups" in text
+    assert "kubectl etcd restore a --latest --wait" in text
 
 
 def test_alarm_is_shown_if_available_has_another_reason() -> None:

@@ -1,7 +1,6 @@
-"""Print what a store can recover: its backups, and then the windows of each schedule that has segments."""
+"""Print the catalog of a store for the plugin. `core.catalog.log` has the format."""
 
 import asyncio
-import json
 import os
 from dataclasses import replace
 from itertools import compress
@@ -14,40 +13,25 @@ from etcd_operator.agent.store.catalog import MAX_CONCURRENT_READS, read_catalog
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import verify_stored_backup
-from etcd_operator.agent.store.segments import read_recording, read_segment, stored_name
+from etcd_operator.agent.store.segments import read_segment, stored_name
 from etcd_operator.agent.store.stream import DamagedError
-from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import StoredBackup
-from etcd_operator.core.continuous.protocol import DAMAGED_LINE_PREFIX, WINDOW_LINE_PREFIX
-from etcd_operator.core.continuous.segments import Recording, Segment, cluster_id_of, segment_folder
-from etcd_operator.core.continuous.windows import Base, find_windows
-from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.catalog.log import format_backup, format_summary
+from etcd_operator.core.continuous.segments import Recording, Segment, segment_folder
 
 
 async def print_catalog(store: BackupStore, *, verify: bool) -> int:
-    """Return the number of backups. With `verify`, the windows use only intact files. Raises `StoreError`."""
-    backups = await print_backups(store, verify=verify)
-    bases = [
-        Base.of(item.manifest) for item in backups if item.manifest and not (item.problem or item.manifest.corrupt)
-    ]
-    read = _read_intact_recording if verify else read_recording
-    for schedule in sorted({parse_schedule_name(base.name) for base in bases} - {""}):
-        own_bases = [base for base in bases if parse_schedule_name(base.name) == schedule]
-        for window in find_windows(own_bases, await read(store, schedule)):
-            times = {"start": timestamp(window.start), "end": timestamp(window.end)}
-            fields = {"schedule": schedule, "clusterID": cluster_id_of(window.timeline), **times}
-            print(f"{WINDOW_LINE_PREFIX}{json.dumps(fields)}", flush=True)
-    return len(backups)
-
-
-async def print_backups(store: BackupStore, *, verify: bool) -> list[StoredBackup]:
-    """Print a line `POSITION/COUNT JSON` for each backup, because a termination message has no room for them."""
-    backups = list((await read_catalog(store)).backups)
-    for position, backup in enumerate(backups):
-        if verify:
-            backups[position] = await verify_backup(store, backup)
-        print(f"{position + 1}/{len(backups)} {backups[position].to_json()}", flush=True)
-    return backups
+    """Return the number of backups. With `verify`, the recordings have only intact segments. Raises `StoreError`."""
+    catalog = await read_catalog(store)
+    for position, listed in enumerate(catalog.backups, 1):
+        backup = await verify_backup(store, listed) if verify else listed
+        print(format_backup(backup, position, len(catalog.backups)), flush=True)
+    damaged: list[str] = []
+    if verify:
+        intact = {schedule: await _read_intact_recording(store, schedule, damaged) for schedule in catalog.recordings}
+        catalog = replace(catalog, recordings=intact)
+    print(format_summary(catalog, sorted(damaged)), flush=True)
+    return len(catalog.backups)
 
 
 async def verify_backup(store: BackupStore, backup: StoredBackup) -> StoredBackup:
@@ -65,8 +49,8 @@ async def verify_backup(store: BackupStore, backup: StoredBackup) -> StoredBacku
     return backup
 
 
-async def _read_intact_recording(store: BackupStore, schedule: str) -> Recording:
-    """Download each segment, print those that are damaged, and summarize the others."""
+async def _read_intact_recording(store: BackupStore, schedule: str, damaged: list[str]) -> Recording:
+    """Download each segment, add the names of the damaged ones to `damaged`, and summarize the others."""
     limit = asyncio.Semaphore(MAX_CONCURRENT_READS)
 
     async def is_intact(file: str) -> bool:
@@ -77,7 +61,7 @@ async def _read_intact_recording(store: BackupStore, schedule: str) -> Recording
         except ObjectNotFoundError:  # Retention has just deleted it.
             return False
         except DamagedError:
-            print(f"{DAMAGED_LINE_PREFIX}{stored_name(schedule, file)}", flush=True)
+            damaged.append(stored_name(schedule, file))
             return False
         return True
 

@@ -3,7 +3,7 @@
 import asyncio
 import os
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from pydantic import TypeAdapter
@@ -14,14 +14,9 @@ from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.encryption import identities_for
 from etcd_operator.agent.store.interface import BackupStore
-from etcd_operator.core.catalog.listing import Catalog
-from etcd_operator.core.catalog.selection import Point, Query, select
-from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.catalog.selection import Point, Query, may_be_recorded_soon, select
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode
 
-#: A target time can be more recent than the last segment. The next one is due within this period.
-NEXT_SEGMENT_TIMEOUT: Final = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
 POLL_SECONDS: Final = 3.0
 
 
@@ -41,7 +36,7 @@ async def _wait_for_point(query: Query, store: BackupStore) -> Point:
         choice = select(catalog, query, now)
         if isinstance(choice, Point):
             return choice
-        if choice.code != ErrorCode.TARGET_NOT_RECOVERABLE or not _may_be_recorded_soon(query, catalog, now):
+        if not may_be_recorded_soon(choice, query, catalog, now):
             raise AgentError(ErrorCode(choice.code), choice.message, retryable=choice.retryable)
         await wait_for_next_segment()
 
@@ -49,13 +44,6 @@ async def _wait_for_point(query: Query, store: BackupStore) -> Point:
 async def wait_for_next_segment() -> None:
     print("Waiting for the recorder to store the target time.", flush=True)
     await asyncio.sleep(POLL_SECONDS)
-
-
-def _may_be_recorded_soon(query: Query, catalog: Catalog, now: datetime) -> bool:
-    """Whether the target time has passed, and may be in a segment that the recorder has not stored yet."""
-    spans = query.part_of(catalog).recording.spans
-    time, end = query.target.time, from_milliseconds(max((span.until_ms for span in spans), default=0))
-    return time is not None and end.replace(microsecond=0) < time <= now < end + NEXT_SEGMENT_TIMEOUT
 
 
 async def main() -> dict[str, Any]:

@@ -12,17 +12,23 @@ from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.problem import Problem
 
 
-def check_related(restore: AnyRestore, selection: StoreRun, cluster: EtcdCluster) -> Problem | None:
-    """Refuse data of another cluster that the user has not named. A mistyped prefix can be another tenant's.
+def is_related(origin: str, cluster_id: str, cluster: EtcdCluster) -> bool:
+    """Whether a backup is from this EtcdCluster, from an earlier one of its name, or from the source of its data.
 
-    A backup is related if it is from this EtcdCluster, from an earlier one of its name, or from the source of its data.
+    `origin` is the "NAMESPACE/NAME" of the backup's EtcdCluster.
     """
+    metadata = cluster.metadata
+    return origin == f"{metadata.namespace}/{metadata.name}" or cluster_id in cluster_lineage(cluster.status)
+
+
+def check_related(restore: AnyRestore, selection: StoreRun, cluster: EtcdCluster) -> Problem | None:
+    """Refuse data of another cluster that the user has not named. A mistyped prefix can be another tenant's."""
     source, result = restore.spec.from_, selection.result
     if source.store is None or source.name or not isinstance(result, Succeeded):
         return None
     backup, metadata = result.result, cluster.metadata
     origin = f"{backup.get('namespace')}/{backup.get('cluster')}"
-    if origin == f"{metadata.namespace}/{metadata.name}" or backup.get("cluster_id") in cluster_lineage(cluster.status):
+    if is_related(origin, backup.get("cluster_id", ""), cluster):
         return None
     message = (
         f"No data was restored. Backup {backup.get('name')} is from {origin}, and unrelated to the data of EtcdCluster "

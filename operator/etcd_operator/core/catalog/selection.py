@@ -14,6 +14,7 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import from_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
@@ -24,6 +25,8 @@ from etcd_operator.core.problem import sentences
 MAX_CANDIDATES = 3
 #: For this long, data without a manifest is taken to be a backup that is being verified.
 MANIFEST_WAIT = timedelta(minutes=5)
+#: A target time can be more recent than the last segment. The next one is due within this period.
+NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -82,6 +85,14 @@ def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
     if query.target != Target():
         return _select_target(catalog, catalog.bases, query)
     return _select_latest(catalog, query, now)
+
+
+def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: datetime) -> bool:
+    """Whether the refused target time has passed, and may be in a segment that the recorder has not stored yet."""
+    spans = query.part_of(catalog).recording.spans
+    time, end = query.target.time, from_milliseconds(max((span.until_ms for span in spans), default=0))
+    is_recent = time is not None and end.replace(microsecond=0) < time <= now < end + NEXT_SEGMENT_TIMEOUT
+    return is_recent and refusal.code == ErrorCode.TARGET_NOT_RECOVERABLE
 
 
 def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:

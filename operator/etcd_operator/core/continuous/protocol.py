@@ -10,10 +10,6 @@ from etcd_operator.core.continuous.windows import Target
 IDLE_SEGMENT_SECONDS: Final = 300
 #: A report omits the oldest spans beyond this number.
 MAX_REPORTED_SPANS: Final = 100
-#: In the listing of a store, this precedes the JSON of a `RecoveryWindow` with the further field "schedule".
-WINDOW_LINE_PREFIX: Final = "window "
-#: In the listing of a store, this precedes the name of a segment that failed its verification.
-DAMAGED_LINE_PREFIX: Final = "damaged "
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

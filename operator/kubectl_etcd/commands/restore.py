@@ -1,0 +1,84 @@
+"""`kubectl etcd restore`. `upload` implements --from-file."""
+
+from datetime import UTC, datetime
+
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from kubectl_etcd.cluster import objects
+from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.commands import changes
+from kubectl_etcd.commands.backups import request_manifest
+from kubectl_etcd.commands.sources import choose_source
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model import consequences, progress
+from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
+from kubectl_etcd.model.backups import restore_timeout
+
+
+def restore_data(
+    kubectl: Kubectl,
+    name: str,
+    options: ChangeOptions,
+    *,
+    data: DataOptions,
+    restore_name: str | None,
+    safety_snapshot: bool,
+) -> None:
+    cluster = get_restorable_cluster(kubectl, name)
+    check_no_unfinished_restore(kubectl, name)
+    choice = choose_source(kubectl, cluster, data, preview=True)
+    effects = consequences.of_restore(
+        cluster, choice.source, choice.data, datetime.now(UTC), safety_snapshot=safety_snapshot
+    )
+    changes.confirm(kubectl, cluster, [*effects, *choice.notes], options)
+    spec = {**choice.spec, "safetySnapshot": safety_snapshot, **restore_timeout(options.timeout_seconds)}
+    result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+
+
+def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
+    """Read a cluster. Raises `CommandError` if it cannot be restored in place."""
+    cluster = changes.get_active_cluster(kubectl, name)
+    if cluster.spec.storage.medium == "Memory":
+        raise CommandError(
+            f"EtcdCluster {name} stores its data in memory and cannot be restored in place. "
+            "Create an EtcdCluster with spec.bootstrap.from instead."
+        )
+    return cluster
+
+
+def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
+    """Raise `CommandError` if the cluster has an unfinished EtcdRestore.
+
+    Otherwise, a user who repeats the command after a timeout would queue a second restore.
+    """
+    for other in objects.list_for(kubectl, EtcdRestore, name):
+        if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
+            advice = "It is part of a migration." if other.is_for_migration else "Wait for it, or delete it first."
+            raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
+
+
+def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None) -> None:
+    cluster = changes.get_active_cluster(kubectl, name)
+    latest = cluster.status.restore
+    restores = objects.list_for(kubectl, EtcdRestore, name)
+    restore = next((entry for entry in restores if latest and entry.request_id == latest.id), None)
+    if restore is None:
+        raise CommandError(f"EtcdCluster {name} has no EtcdRestore that can be rolled back.")
+    if restore_name not in (None, restore.metadata.name):
+        raise CommandError(f"Only the latest restore, {restore.metadata.name}, can be rolled back.")
+    if restore.status.phase == "RolledBack":
+        raise CommandError(f"The latest restore, {restore.metadata.name}, has already been rolled back.")
+    if restore.is_for_migration:
+        raise CommandError(
+            f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
+            "cluster empty. To cancel an unfinished migration, set its spec.cutover to false."
+        )
+    changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
+    if restore.spec.rollback and restore.status.phase in FINISHED_RESTORE_PHASES and not options.dry_run:
+        # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
+        cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
+        removed = progress.Progress("The earlier request was removed.", done=True)
+        changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds)
+    result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)

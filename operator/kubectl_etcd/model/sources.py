@@ -1,0 +1,248 @@
+"""Turns the flags of `restore` and `undelete` into a source, and previews the point that the operator will select.
+
+Only `core.catalog.selection` chooses a point. The source is submitted as the user gave it, because a name with a
+revision would count as the user's choice between histories.
+"""
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Self
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.base import LocalObjectReference
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.encryption import Encryption
+from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.source import Source
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.restorable import acceptance_of
+from etcd_operator.core.backup.restore_history import forks, former_cluster_ids
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.backup.store_access import store_identity, store_url
+from etcd_operator.core.catalog.consent import is_related
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.selection import Point, Query, may_be_recorded_soon, select
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.protocol import Failed
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import sentences
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.backups import identity_reference, latest_backup, taken_at
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Place:
+    """A store, and how the user refers to it.
+
+    Attributes:
+        flags: The flags that select the place. The store of an EtcdBackup has none.
+        encryption: That of the schedule or the EtcdBackup, which can name the Secret with the private key.
+    """
+
+    store: Store
+    flags: tuple[str, ...] = ()
+    schedule: EtcdBackupSchedule | None = None
+    encryption: Encryption | None = None
+
+    @classmethod
+    def of_schedule(cls, schedule: EtcdBackupSchedule) -> Self:
+        flags = ("--schedule", schedule.metadata.name)
+        return cls(store=schedule.spec.store, flags=flags, schedule=schedule, encryption=schedule.spec.encryption)
+
+    def has(self, resource: EtcdBackup | EtcdBackupSchedule) -> bool:
+        return store_identity(resource.spec.store) == store_identity(self.store)
+
+    def source(self, name: str | None, target: Target) -> Source:
+        point = Source(name=name, time=target.time, revision=target.revision)
+        if self.schedule:
+            return point.model_copy(update={"schedule_ref": LocalObjectReference(name=self.schedule.metadata.name)})
+        return point.model_copy(update={"store": self.store})
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Inventory:
+    """The objects in the namespace that say where backups are. After a disaster, the stores can have much more."""
+
+    namespace: str
+    clusters: Sequence[EtcdCluster] = ()
+    schedules: Sequence[EtcdBackupSchedule] = ()
+    backups: Sequence[EtcdBackup] = ()
+
+    def find_backup(self, name: str | None) -> EtcdBackup | None:
+        return next((backup for backup in self.backups if backup.metadata.name == name), None)
+
+    def backups_of(self, cluster: str) -> list[EtcdBackup]:
+        return [backup for backup in self.backups if backup.spec.cluster_ref.name == cluster]
+
+    def schedules_of(self, cluster: str) -> list[EtcdBackupSchedule]:
+        return [schedule for schedule in self.schedules if schedule.spec.cluster_ref.name == cluster]
+
+    def known_cluster(self, name: str) -> KnownCluster:
+        status = next((cluster.status for cluster in self.clusters if cluster.metadata.name == name), None)
+        accepted = (choice.entry for choice in map(acceptance_of, self.backups_of(name)) if choice)
+        return KnownCluster.of(f"{self.namespace}/{name}", status, accepted)
+
+    def query(self, place: Place, cluster: str | None, command: str) -> Query:
+        """Return the operator's query for the latest point. `command` lacks the flags of the place."""
+        origin = place.schedule.spec.cluster_ref.name if place.schedule else cluster
+        return Query(
+            cluster=self.known_cluster(origin) if origin else KnownCluster(),
+            schedule=place.schedule.metadata.name if place.schedule else "",
+            command=command and f"{command} {shlex.join(place.flags)}".strip(),
+        )
+
+
+def restore_command(scope: str, cluster: str, identity_secret: str | None = None) -> str:
+    """Return the start of the commands that messages suggest."""
+    identity = f" --identity-secret {identity_secret}" if identity_secret else ""
+    return f"kubectl etcd restore {scope} {cluster}{identity}"
+
+
+# --- The place
+
+
+def default_place(inventory: Inventory, cluster: str, backup_name: str | None) -> Place:
+    """Return the place to use without --schedule and --store. Raises `CommandError` if there is no obvious one."""
+    if backup := inventory.find_backup(backup_name):
+        place = Place(store=backup.spec.store, encryption=backup.spec.encryption)
+        schedules = list(filter(place.has, inventory.schedules_of(backup.spec.cluster_ref.name)))
+        return _choose_schedule(schedules) if schedules else place
+    if schedules := inventory.schedules_of(cluster):
+        creators = [item for item in schedules if item.metadata.name == parse_schedule_name(backup_name or "")]
+        return _choose_schedule(creators or schedules)
+    backups = inventory.backups_of(cluster)
+    if backup := latest_backup(backups) or max(backups, key=taken_at, default=None):
+        return Place(store=backup.spec.store, encryption=backup.spec.encryption)
+    missing = f"There is no EtcdBackup {backup_name}." if backup_name else None
+    raise CommandError(
+        sentences(
+            missing,
+            f"EtcdCluster {cluster} has no schedule or EtcdBackup that shows where its backups are stored.",
+            "Apply the schedule again, or pass --store with a file that has the value of its spec.store.",
+        )
+    )
+
+
+def _choose_schedule(schedules: Sequence[EtcdBackupSchedule]) -> Place:
+    """Prefer the schedules that record. Those with the same store are equivalent, because each covers the others."""
+    candidates = [schedule for schedule in schedules if schedule.spec.continuous.enabled] or schedules
+    place = Place.of_schedule(candidates[0])
+    if not all(map(place.has, candidates)):
+        names = ", ".join(schedule.metadata.name for schedule in candidates)
+        raise CommandError(f"The schedules {names} use different stores. Choose one with --schedule.")
+    return place
+
+
+# --- The point
+
+
+def preview_point(catalog: Catalog, query: Query, place: Place, cluster: EtcdCluster, now: datetime) -> Point | str:
+    """Return the point that the operator would select now, or what it would wait for.
+
+    Raises:
+        CommandError: The operator would refuse.
+    """
+    point = select(catalog, query, now)
+    if isinstance(point, Failed):
+        if may_be_recorded_soon(point, query, catalog, now):
+            return "The recorder has not stored that time yet. The restore waits for it, for up to five minutes."
+        if point.retryable:
+            return f"{point.message} The restore waits for it, for up to five minutes."
+        raise CommandError(f"Nothing was restored from {store_url(place.store)}. {point.message}")
+    base = point.base
+    if not (query.schedule or query.name or is_related(base.cluster_key, base.cluster_id, cluster)):
+        raise CommandError(
+            f"Backup {base.name} is from {base.cluster_key}, and unrelated to the data of EtcdCluster "
+            f"{cluster.metadata.name}. Check the store's prefix or path. To use that data, run "
+            f"`{query.command} --from {base.name} --to {point.revision or timestamp(point.time)}`."
+        )
+    return point
+
+
+def choose_point_decryption(place: Place, point: Point | None, identity_secret: str | None) -> Manifest | None:
+    """Return spec.decryption. Raises `CommandError` if the data is encrypted, and the Secret of its key is unknown."""
+    is_encrypted = place.encryption is not None
+    if point:
+        is_encrypted = bool(point.base.recipients) or (is_encrypted and point.needs_replay)
+    if not is_encrypted and not identity_secret:
+        return None
+    return {"identityRef": identity_reference(place.encryption, identity_secret)}
+
+
+# --- Other places
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _End:
+    """How far some data is known to reach. `revision` is None if it is unknown."""
+
+    time: datetime
+    cluster_id: str = ""
+    revision: int | None = None
+
+    def is_after(self, other: "_End | None") -> bool:
+        if other and self.cluster_id == other.cluster_id and self.revision and other.revision:
+            return self.revision > other.revision
+        return other is None or self.time > other.time
+
+
+def describe_later_data(
+    inventory: Inventory, place: Place, known: KnownCluster, point: Point | None, command: str, now: datetime
+) -> list[str]:
+    """Describe what other stores have of the cluster after the point, each with the command that restores it.
+
+    Without a point, the comparison is with what the objects report about the place.
+    """
+    cluster = known.key.partition("/")[2]
+    backups = [backup for backup in inventory.backups_of(cluster) if backup.status.keys != 0]
+    schedules = inventory.schedules_of(cluster)
+    if point:
+        reached: _End | None = _End(time=point.time, cluster_id=point.base.cluster_id, revision=point.revision)
+    else:
+        own = _ends(list(filter(place.has, backups)), list(filter(place.has, schedules)), known, now)
+        reached = max((end for end, _, _ in own), key=lambda end: end.time, default=None)
+    others = _ends(
+        [backup for backup in backups if not place.has(backup)],
+        [schedule for schedule in schedules if not place.has(schedule)],
+        known,
+        now,
+    )
+    return [f"{facts}: `{command} {flags}`." for end, facts, flags in others if end.is_after(reached)]
+
+
+def describe_unread_stores(inventory: Inventory, place: Place, known: KnownCluster, scope: str) -> list[str]:
+    """Name the cluster's schedules with another store, which can have later backups whose EtcdBackups were lost."""
+    schedules = inventory.schedules_of(known.key.partition("/")[2])
+    return [
+        f"Schedule {name} has another store, which was not read: `kubectl etcd backups {scope} --schedule {name}`."
+        for name in (schedule.metadata.name for schedule in schedules if not place.has(schedule))
+    ]
+
+
+def _ends(
+    backups: Sequence[EtcdBackup], schedules: Sequence[EtcdBackupSchedule], known: KnownCluster, now: datetime
+) -> Iterator[tuple[_End, str, str]]:
+    """Yield the end of the last backup and of each recording, with a description and the flags that restore it."""
+    if backup := latest_backup(item for item in backups if not _is_undone(_end_of(item), known)):
+        name, url = backup.metadata.name, store_url(backup.spec.store)
+        yield _end_of(backup), f"EtcdBackup {name} in {url} is from {timestamp(taken_at(backup))}", f"--from {name}"
+    for schedule in schedules:
+        for window in (schedule.status.recovery_windows or ())[-1:]:
+            name, end = schedule.metadata.name, _End(time=window.end or now, cluster_id=window.cluster_id)
+            if not _is_undone(end, known):
+                yield end, f"Schedule {name} has recorded until {timestamp(end.time)}", f"--schedule {name} --latest"
+
+
+def _end_of(backup: EtcdBackup) -> _End:
+    return _End(time=taken_at(backup), cluster_id=backup.status.cluster_id or "", revision=backup.status.revision)
+
+
+def _is_undone(end: _End, known: KnownCluster) -> bool:
+    """Whether the user has replaced this data with a restore."""
+    limits = (fork.revision for fork in forks(known.history) if fork.parent == end.cluster_id)
+    is_kept = any(limit is None or (end.revision is not None and end.revision <= limit) for limit in limits)
+    return end.cluster_id in former_cluster_ids(known.history) and not is_kept
