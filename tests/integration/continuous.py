@@ -1,4 +1,4 @@
-"""Runs the recorder and the containers of a replay pod against real etcd processes, with a folder as the store."""
+"""Runs the recorder, replays and their tests against real etcd processes, with a folder as the store."""
 
 import asyncio
 import contextlib
@@ -8,6 +8,7 @@ import shutil
 import signal
 import tempfile
 import time
+from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -18,12 +19,15 @@ import grpc.aio
 import pytest
 from aetcd import rpc
 
+from etcd_operator.agent.backup.compare import wait_until_serving
 from etcd_operator.agent.backup.save import Task, read_tls_identity, save
+from etcd_operator.agent.catalog.selection import select_point
 from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress
-from etcd_operator.agent.continuous import prepare, replay
-from etcd_operator.agent.continuous.leases import keep_leases_alive
+from etcd_operator.agent.continuous import recorder
+from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.continuous.recorder import Recorder
+from etcd_operator.agent.restore import replay_test
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.interface import BackupStore
@@ -34,8 +38,9 @@ from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.scheduled_names import scheduled_name
 from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, scratch_containers
-from etcd_operator.core.continuous.protocol import RecorderTask, ReplayTask
-from etcd_operator.core.continuous.replay_pod import SCRATCH_FLAGS
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.protocol import RecorderTask, ReplayTestTask
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.model import Endpoint, hex_id
@@ -67,30 +72,30 @@ class Lab:
         return self.folder / "store" / segment_folder(SCHEDULE)
 
     @property
-    def _endpoint(self) -> Endpoint:
+    def endpoint(self) -> Endpoint:
         return replace(self.etcd.endpoint("m0"), server_name=None)
 
     # --- The source's clients
 
-    async def _call(self, stub: Any, method: str, request: Any, endpoint: Endpoint | None = None) -> Any:
-        async with open_channel(endpoint or self._endpoint, grpc.aio, max_bytes=2**28) as channel:
+    async def call(self, stub: Any, method: str, request: Any, endpoint: Endpoint | None = None) -> Any:
+        async with open_channel(endpoint or self.endpoint, grpc.aio, max_bytes=2**28) as channel:
             return await getattr(stub(channel), method)(request, timeout=30, wait_for_ready=True)
 
     async def put(self, *keys: bytes, value: bytes = b"value", lease: int = 0) -> int:
         puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value, lease=lease)) for key in keys]
-        return int((await self._call(rpc.KVStub, "Txn", rpc.TxnRequest(success=puts))).header.revision)
+        return int((await self.call(rpc.KVStub, "Txn", rpc.TxnRequest(success=puts))).header.revision)
 
     async def transact(self, *operations: Any) -> None:
-        await self._call(rpc.KVStub, "Txn", rpc.TxnRequest(success=operations))
+        await self.call(rpc.KVStub, "Txn", rpc.TxnRequest(success=operations))
 
     async def delete(self, prefix: bytes) -> None:
-        await self._call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=prefix, range_end=prefix + b"\xff"))
+        await self.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=prefix, range_end=prefix + b"\xff"))
 
     async def grant(self, seconds: int) -> int:
-        return int((await self._call(rpc.LeaseStub, "LeaseGrant", rpc.LeaseGrantRequest(TTL=seconds))).ID)
+        return int((await self.call(rpc.LeaseStub, "LeaseGrant", rpc.LeaseGrantRequest(TTL=seconds))).ID)
 
     async def compact(self, revision: int) -> None:
-        await self._call(rpc.KVStub, "Compact", rpc.CompactionRequest(revision=revision, physical=True))
+        await self.call(rpc.KVStub, "Compact", rpc.CompactionRequest(revision=revision, physical=True))
 
     async def write_randomly(self, source: random.Random, count: int) -> None:
         """Mix puts, transactions, range deletions, and leases that are granted and revoked."""
@@ -101,14 +106,14 @@ class Lab:
             if action < 0.15:
                 await self.delete(keys[0][: source.randint(2, 3)])
             elif action < 0.2:
-                await self._call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
+                await self.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
                 lease = await self.grant(600)
             else:
                 await self.put(*keys, value=source.randbytes(20), lease=lease if action < 0.5 else 0)
 
     async def contents(self, revision: int = 0, endpoint: Endpoint | None = None) -> Contents:
         request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
-        response = await self._call(rpc.KVStub, "Range", request, endpoint)
+        response = await self.call(rpc.KVStub, "Range", request, endpoint)
         pairs = [(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease) for kv in response.kvs]
         return revision or response.header.revision, pairs
 
@@ -148,23 +153,23 @@ class Lab:
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
-            address=self._endpoint.address,
+            address=self.endpoint.address,
             certificate=self.certificate(),
             recipients=recipients,
             interval_seconds=0.2,
         )
-        recorder = Recorder(task, connect or (lambda: self.store), clock)
+        running = Recorder(task, connect or (lambda: self.store), clock)
 
         async def is_current() -> bool:
-            return recorder.report().idle is not None
+            return running.report().idle is not None
 
-        async with _running(recorder.run()):
+        async with _running(running.run()):
             await until(is_current)
-            yield recorder
+            yield running
 
     async def wait_until_stored(self, revision: int = 0) -> int:
         """Wait until the store has the revision, or else the present one, and return it."""
-        revision = revision or (await self.etcd.client.status(self._endpoint)).revision
+        revision = revision or (await self.etcd.client.status(self.endpoint)).revision
 
         async def is_stored() -> bool:
             return any(span.last_revision >= revision for span in (await read_recording(self.store, SCHEDULE)).spans)
@@ -180,8 +185,8 @@ class Lab:
             backup_uid=f"uid-{self.backup_count}",
             namespace="ns",
             cluster="a",
-            cluster_id=hex_id((await self.etcd.client.status(self._endpoint)).cluster_id),
-            endpoints={"m0": self._endpoint.address},
+            cluster_id=hex_id((await self.etcd.client.status(self.endpoint)).cluster_id),
+            endpoints={"m0": self.endpoint.address},
             certificate=self.certificate(),
             verify="Restore",
         )
@@ -195,42 +200,57 @@ class Lab:
         (self.folder / "identity" / "key").write_text(identity)
         self.monkeypatch.setenv(IDENTITY_VARIABLE, json.dumps({"folder": str(self.folder / "identity"), "secret": "s"}))
 
-    async def recover(
-        self, target: Target, *, delay_seconds: float = 0, keep_leases: bool = True, cluster: str = ""
-    ) -> Contents:
-        """Replay to the target, and return what an etcd serves from the stored result."""
-        name = f"result{len(list(self.folder.iterdir()))}"
-        task = ReplayTask(
-            schedule=SCHEDULE if cluster else "",
-            cluster=cluster,
-            target=target,
-            result=name,
-            result_id=name,
-            etcd_version=self.etcd.version,
-        )
-        result = await self._replay(task, delay_seconds, keep_leases=keep_leases)
-        folder = Path(tempfile.mkdtemp(dir=self.folder))
-        await fetch(self.store, name, folder / SCRATCH_SNAPSHOT)
-        write_identity(folder / SCRATCH_TLS)
-        async with self._scratch_etcd(folder, keep_leases=True) as endpoint:
+    async def select(self, target: Target, cluster: str = "") -> dict[str, Any]:
+        """Run the selection pod. With a `cluster` as NAMESPACE/NAME, it searches only that cluster's schedule."""
+        query = Query(cluster=KnownCluster(key=cluster), schedule=SCHEDULE if cluster else "", target=target)
+        return await select_point(query, self.store)
+
+    async def recover(self, target: Target, *, cluster: str = "") -> Contents:
+        """Select and replay the target, and return what an etcd serves from the result."""
+        point = await self.select(target, cluster)
+        revision = point["replayed_revision"] or point["revision"]
+        async with self.replayed(point["name"], MergeTarget(revision=revision)) as (result, endpoint):
             contents = await self.contents(endpoint=endpoint)
-        assert result["revision"] == contents[0]
+        assert (result["revision"], result["keys"]) == (contents[0], len(contents[1]))
         return contents
 
-    async def test_segments(self, first: BackupManifest, second: BackupManifest) -> None:
-        await self._replay(ReplayTask(base=first.name, expected=second.name, etcd_version=self.etcd.version))
-
-    async def _replay(self, task: ReplayTask, delay_seconds: float = 0, *, keep_leases: bool = True) -> dict[str, Any]:
+    @contextlib.asynccontextmanager
+    async def replayed(self, base: str, target: MergeTarget) -> AsyncIterator[tuple[dict[str, Any], Endpoint]]:
+        """Yield the result of a download, and an etcd that serves it. bbolt checks the file before and afterward."""
         folder = Path(tempfile.mkdtemp(dir=self.folder))
-        async with prepare.invalidating_on_failure(task, self.store):
-            await prepare.prepare(task, self.store, folder, Progress())
-            async with self._scratch_etcd(folder, keep_leases=keep_leases) as endpoint:
-                await asyncio.sleep(delay_seconds)
-                return await replay.replay(task, folder, self.store, endpoint, Progress())
+        result = await fetch(self.store, base, folder / SCRATCH_SNAPSHOT, target=target)
+        assert await self.check_pages(folder / SCRATCH_SNAPSHOT) == ""
+        write_identity(folder / SCRATCH_TLS)
+        async with self._scratch_etcd(folder) as endpoint:
+            await wait_until_serving(self.etcd.client, endpoint, 60)
+            yield result, endpoint
+        assert await self.check_pages(folder / "data/member/snap/db") == ""
+        shutil.rmtree(folder)
+
+    async def check_pages(self, database: Path) -> str:
+        """Run bbolt's Tx.Check. Return the errors, or "" if there are none."""
+        command = (etcd_program(self.etcd.version, "etcdutl"), "snapshot", "status", database)
+        process = await asyncio.create_subprocess_exec(*command, stdout=DEVNULL, stderr=PIPE)
+        _, errors = await process.communicate()
+        return f"exit code {process.returncode}: {errors.decode()}" if process.returncode else ""
+
+    async def test_segments(self, first: BackupManifest, second: BackupManifest, *, until_empty: bool = False) -> None:
+        """Run the schedule's test. With `until_empty`, the comparison waits until all keys have expired."""
+        task = ReplayTestTask(base=first.name, expected=second.name, etcd_version=self.etcd.version)
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        await replay_test.prepare(task, self.store, folder, Progress())
+        async with self._scratch_etcd(folder) as endpoint:
+
+            async def is_ready() -> bool:
+                return not until_empty or not (await self.contents(endpoint=endpoint))[1]
+
+            await until(is_ready)
+            await replay_test.compare(task, self.store, endpoint)
+        shutil.rmtree(folder)
 
     @contextlib.asynccontextmanager
-    async def _scratch_etcd(self, folder: Path, *, keep_leases: bool) -> AsyncIterator[Endpoint]:
-        """Run the pod's own commands, with free ports."""
+    async def _scratch_etcd(self, folder: Path) -> AsyncIterator[Endpoint]:
+        """Run the commands of a test restore, with free ports."""
         client_port, peer_port = free_ports(2)
         replacements = {
             SCRATCH_FOLDER: str(folder),
@@ -244,16 +264,15 @@ class Lab:
                 arguments = [argument.replace(old, new) for argument in arguments]
             return await asyncio.create_subprocess_exec(etcd_program(self.etcd.version, program), *arguments)
 
-        restore, etcd = scratch_containers(EtcdClusterSpec(), self.etcd.version, *SCRATCH_FLAGS)
+        restore, etcd = scratch_containers(EtcdClusterSpec(), self.etcd.version)
         assert await (await start(restore)).wait() == 0
         endpoint = Endpoint(address=replacements[SCRATCH_ADDRESS], tls=read_tls_identity(folder / SCRATCH_TLS))
-        async with _running(keep_leases_alive(endpoint) if keep_leases else asyncio.sleep(0)):
-            process = await start(etcd)
-            try:
-                yield endpoint
-            finally:
-                process.kill()
-                await process.wait()
+        process = await start(etcd)
+        try:
+            yield endpoint
+        finally:
+            process.kill()
+            await process.wait()
 
 
 @contextlib.asynccontextmanager
@@ -268,7 +287,13 @@ async def _running(work: Any) -> AsyncIterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def continuous_lab(folder: Path, monkeypatch: pytest.MonkeyPatch, version: str) -> AsyncIterator[Lab]:
+async def continuous_lab(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, version: str, **file: Any
+) -> AsyncIterator[Lab]:
+    """`file` has further arguments for the member's configuration file."""
+    monkeypatch.setattr(recorder, "CONFIRM_SECONDS", 0.05)
+    monkeypatch.setattr(recorder, "RETRY_SECONDS", 0.1)
+    monkeypatch.setattr(recorder, "STORE_RETRY_SECONDS", 0.1)
     async with local_etcd(folder, version) as etcd:
-        await etcd.bootstrap(1)
+        await etcd.bootstrap(1, **file)
         yield Lab(etcd, folder, monkeypatch)

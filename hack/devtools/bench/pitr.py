@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,20 +25,25 @@ from devtools.bench.baseline import BENCH_TIMEOUT_SECONDS, NAMESPACE, etcd_clust
 from devtools.endpoints import Endpoints
 from devtools.s3_server import BUCKET, S3Server
 from etcd_operator.agent.backup.compare import wait_until_serving
+from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.api.base import API_VERSION
-from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.continuous import Continuous
-from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.client import EtcdClient, open_channel
 from etcd_operator.clients.etcd.keyspace import read_pages
-from etcd_operator.core.backup.store_pod import STORE_CONTAINER
-from etcd_operator.core.continuous.replay_pod import ReplayPod, ReplaySource, recovery_run
+from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, with_scratch_folder
+from etcd_operator.core.backup.store_access import StoreAccess, with_revision
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreTask, store_container
+from etcd_operator.core.continuous.replay_pod import replay_memory_limit
 from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.etcd.model import Endpoint, KeyValue
 from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.settings import helper_settings
+from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.names import PURPOSE_LABEL
 from etcd_operator.core.kube.views import Pod
 from localcluster import versions
@@ -58,7 +64,8 @@ class Report:
     """Benchmark results. The rates are per second.
 
     `rpo_s` is the age of the oldest acknowledged write that the disaster lost. `mismatches` counts the targets whose
-    result differs from the source in any key, value, revision or lease. `replay_rate` includes storing the result.
+    result differs from the source in any key, value, revision or lease. `replay_rate` covers a staging pod's
+    whole merge: reading the base, downloading the segments twice, and writing the snapshot with its checksum.
     """
 
     put_rate: float
@@ -83,24 +90,19 @@ def measure(cluster: kube.Cluster, *, targets: int) -> Report:
     sequential_rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS / 2, clients=1))) / (LOAD_SECONDS / 2)
     rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS))) / LOAD_SECONDS
     with tempfile.TemporaryDirectory() as folder, s3_store(cluster, Path(folder) / "s3") as (server, store):
-        base, base_revision = _start_recording(cluster, store)
+        base = _start_recording(cluster, store)
         mixed = asyncio.run(_write_mixed(endpoint))
         acknowledged = asyncio.run(_put_for(endpoint, LOAD_SECONDS))
         _wait_for_segment(server, max(acknowledged))
-        replays = _Replays(
-            cluster,
-            EtcdCluster.model_validate(source),
-            ReplaySource(store=Store.model_validate(store), base=base),
-            server,
-        )
-        _, replay_seconds = replays.run(max(acknowledged))
+        replays = _Replays(cluster, EtcdCluster.model_validate(source), Store.model_validate(store), base)
+        _, replay_rate = replays.run(max(acknowledged))
         mismatches = sum(
-            _read_backup(server, replays.run(revision)[0]) != asyncio.run(_read_all(endpoint, revision))
+            _read_replay(server, base, revision)
+            != (replays.run(revision)[0], asyncio.run(_read_all(endpoint, revision)))
             for revision in random.Random(0).sample(mixed, targets)
         )
         memory = _recorder_memory(cluster)
         rpo_seconds = _measure_disaster(cluster, endpoint, server, store)
-    replay_rate = (max(acknowledged) - base_revision) / replay_seconds
     return Report(
         put_rate=round(rate),
         put_rate_with_recorder=round(len(acknowledged) / LOAD_SECONDS),
@@ -154,14 +156,14 @@ async def _write_mixed(endpoint: Endpoint) -> range:
     return range(revisions[0], revisions[-1] + 1)
 
 
-def _start_recording(cluster: kube.Cluster, store: kube.Manifest) -> tuple[str, int]:
-    """Return the name and the revision of the first base."""
+def _start_recording(cluster: kube.Cluster, store: kube.Manifest) -> str:
+    """Return the name of the first base."""
     spec = {"clusterRef": {"name": NAME}, "schedule": "@yearly", "store": store, "continuous": {"enabled": True}}
     head = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule"}
     cluster.apply({**head, "metadata": {"name": NAME}, "spec": spec}, namespace=NAMESPACE)
     cluster.kubectl("wait", "-n", NAMESPACE, f"etcdbackupschedule/{NAME}", "--for=condition=Ready", "--timeout=2m")
     (backup,) = cluster.list("etcdbackups", NAMESPACE)
-    return backup["metadata"]["name"], int(backup["status"]["revision"])
+    return str(backup["metadata"]["name"])
 
 
 def _stored_revision(server: S3Server) -> int:
@@ -176,39 +178,67 @@ def _wait_for_segment(server: S3Server, revision: int) -> None:
         time.sleep(0.1)
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _ReplayPod(StoreTask):
+    """Runs the first container of a staging pod, with an empty directory in place of a member's volume."""
+
+    revision: int
+    cluster: EtcdClusterSpec
+    arguments: tuple[str, ...] = ("stage-fetch", SCRATCH_FOLDER, "replayed")
+
+    def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[kube.Manifest]]:
+        access = with_scratch_folder(with_revision(access, self.revision))
+        container = store_container(access, image, STORE_CONTAINER, *self.arguments)
+        container["resources"]["limits"]["memory"] = replay_memory_limit(self.cluster)
+        return access, [container]
+
+
 @dataclass(frozen=True, slots=True)
 class _Replays:
-    """Runs the pod of a replay without restoring its result."""
+    """Replays in a pod, without restoring the result."""
 
     cluster: kube.Cluster
     source: EtcdCluster
-    origin: ReplaySource
-    server: S3Server
+    store: Store
+    base: str
 
     def run(self, revision: int) -> tuple[str, float]:
-        """Return the name of the result, and the seconds that the last container took."""
+        """Return the digest of the result, and the revisions per second.
+
+        The time is from the pod's log, because its status has only whole seconds.
+        """
         spec, name = self.source.spec, f"replay-{revision}"
-        task = recovery_run(self.source, self.origin, Source(revision=revision), None, spec, spec.version).task
-        assert isinstance(task, ReplayPod)
+        task = _ReplayPod(
+            name=name,
+            store=self.store,
+            backup=self.base,
+            settings=helper_settings(spec),
+            access=None,
+            revision=revision,
+            cluster=spec,
+        )
         assert self.source.status.agent is not None
-        pod = task.build_pod(self.source.status.agent.image, {})
-        self.cluster.apply({**pod, "metadata": {**pod["metadata"], "name": name}}, namespace=NAMESPACE)
+        self.cluster.apply(task.build_pod(self.source.status.agent.image, {}), namespace=NAMESPACE)
         finished = self.cluster.wait_for_one(
             lambda raw: Pod(raw).is_finished, "pods", NAMESPACE, name, timeout=BENCH_TIMEOUT_SECONDS
         )
-        state = Pod(finished).container(STORE_CONTAINER).terminated
-        assert finished["status"]["phase"] == "Succeeded", finished["status"]
-        assert state is not None and state.started_at and state.finished_at  # noqa: PT018
+        status, log = helper_status(Pod(finished)), self.cluster.kubectl("logs", "-n", NAMESPACE, name)
+        assert isinstance(status, Succeeded), status
+        match = re.search(r"Replayed (\d+) revisions in ([\d.]+) s", log)
+        assert match, log
         self.cluster.delete("pods", NAMESPACE, name)
-        return task.replay.result, (state.finished_at - state.started_at).total_seconds()
+        return status.result["snapshot_sha256"], int(match[1]) / float(match[2])
 
 
-def _read_backup(server: S3Server, name: str) -> tuple[int, list[KeyValue]]:
-    """Serve a stored backup from a local etcd, and return its revision and keys."""
+def _read_replay(server: S3Server, base: str, revision: int) -> tuple[str, tuple[int, list[KeyValue]]]:
+    """Repeat a replay here. Return its digest, and the revision and keys that a local etcd serves from it."""
     programs = ensure_etcd_programs(versions.ETCD, Progress())
     with tempfile.TemporaryDirectory() as folder:
         snapshot = Path(folder) / "snapshot.db"
-        asyncio.run(fetch(Folder(server.data / BUCKET), name, snapshot))
+        with redirect_stdout(None):
+            result = asyncio.run(
+                fetch(Folder(server.data / BUCKET), base, snapshot, target=MergeTarget(revision=revision))
+            )
         member = [f"--data-dir={folder}/data", f"--initial-cluster=default={_READER_PEER_URL}"]
         member.append(f"--initial-advertise-peer-urls={_READER_PEER_URL}")
         subprocess.run(
@@ -224,7 +254,7 @@ def _read_backup(server: S3Server, name: str) -> tuple[int, list[KeyValue]]:
         ]
         with subprocess.Popen(command) as process:
             try:
-                return asyncio.run(_read_all(Endpoint(address=_READER_ADDRESS), 0))
+                return result["snapshot_sha256"], asyncio.run(_read_all(Endpoint(address=_READER_ADDRESS), 0))
             finally:
                 process.kill()
 

@@ -58,11 +58,10 @@ def _build_parser() -> argparse.ArgumentParser:
     add("record", "continuous.recorder:main", "Store every revision of an etcd cluster in segments.")
     add("prune", "continuous.prune:main", "Delete a backup and the segments that only it needs.")
     for command in (
-        add("replay-fetch", "continuous.prepare:main", "Download the base and the segments for a replay."),
-        add("replay-leases", "continuous.leases:main", "Keep the leases of a replay's etcd alive."),
-        add("replay", "continuous.replay:main", "Apply segments to a temporary etcd, and store the result."),
+        add("replay-fetch", "restore.replay_test:prepare_main", "Merge the segments between two backups for a test."),
+        add("replay-compare", "restore.replay_test:compare_main", "Compare that result with the later backup."),
     ):
-        command.add_argument("folder", type=Path, help="Directory that the containers of the replay share.")
+        command.add_argument("folder", type=Path, help="Directory that the containers of the test share.")
 
     for command in (
         add("usage", "keyspace.usage:main", "Print what takes the space in a member's database or in a backup."),

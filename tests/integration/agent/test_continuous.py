@@ -1,4 +1,4 @@
-"""The recorder copies a real etcd's revisions to a store, and a replay in a scratch etcd reproduces them."""
+"""The recorder copies a real etcd's revisions to a store, and a replay reproduces them."""
 
 import asyncio
 import json
@@ -18,15 +18,13 @@ from aetcd import rpc
 from devtools.s3_server import S3Server
 from etcd_operator.agent.catalog.listing import print_catalog
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.continuous import recorder, replay
+from etcd_operator.agent.continuous import recorder
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.agent.store.folder import Folder
-from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader
-from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
@@ -45,9 +43,6 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
-    monkeypatch.setattr(recorder, "CONFIRM_SECONDS", 0.05)
-    monkeypatch.setattr(recorder, "RETRY_SECONDS", 0.1)
-    monkeypatch.setattr(recorder, "STORE_RETRY_SECONDS", 0.1)
     async with continuous_lab(tmp_path, monkeypatch, getattr(request, "param", NEWEST_ETCD_VERSION)) as created:
         yield created
 
@@ -60,8 +55,7 @@ async def refusal(lab: Lab, target: Target, code: ErrorCode) -> str:
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
-async def test_replay_reproduces_keys_revisions_and_leases(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replay, "CLEANUP_REVISIONS", 50)
+async def test_replay_reproduces_keys_revisions_and_leases(lab: Lab) -> None:
     source = random.Random(1)
     async with lab.recording():
         await lab.write_randomly(source, 50)
@@ -73,8 +67,7 @@ async def test_replay_reproduces_keys_revisions_and_leases(lab: Lab, monkeypatch
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
-async def test_replay_equals_the_next_base_across_a_compaction(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replay, "CLEANUP_REVISIONS", 30)
+async def test_replay_equals_the_next_base_across_a_compaction(lab: Lab) -> None:
     source = random.Random(2)
     async with lab.recording():
         first = await lab.back_up()
@@ -123,24 +116,16 @@ async def test_revision_with_more_events_than_etcd_allows_is_not_split(lab: Lab)
     assert await lab.recover(Target()) == await lab.contents(last)
 
 
-async def test_short_leases_do_not_expire_during_a_slow_replay(lab: Lab) -> None:
+async def test_leases_that_expire_before_the_comparison_do_not_fail_the_test(lab: Lab) -> None:
     async with lab.recording():
-        await lab.put(b"in-base", lease=await lab.grant(2))
-        await lab.back_up()
-        last = await lab.put(b"in-segment", lease=await lab.grant(2))
+        lease = await lab.grant(3)
+        await lab.put(b"in-base", lease=lease)
+        first = await lab.back_up()
+        await lab.put(b"in-segment", lease=await lab.grant(3))
+        second = await lab.back_up()
         await lab.wait_until_stored()
-    assert await lab.recover(Target(revision=last), delay_seconds=5) == await lab.contents(last)
-
-
-async def test_replay_notices_an_expired_lease(lab: Lab) -> None:
-    async with lab.recording():
-        await lab.put(b"in-base", lease=await lab.grant(2))
-        await lab.back_up()
-        last = await lab.put(b"later")
-        await lab.wait_until_stored()
-    with pytest.raises(AgentError, match="is at revision") as raised:
-        await lab.recover(Target(revision=last), delay_seconds=5, keep_leases=False)
-    assert raised.value.code is ErrorCode.REPLAY_INTERRUPTED
+    assert second.keys == 2
+    await lab.test_segments(first, second, until_empty=True)
 
 
 async def test_overlapping_recorders_and_a_restart_leave_no_gap(lab: Lab) -> None:
@@ -210,7 +195,6 @@ async def test_encrypted_segments_need_the_key(lab: Lab) -> None:
     await refusal(lab, Target(), ErrorCode.DECRYPTION_KEY_MISSING)
     lab.mount_identity(IDENTITY)
     assert await lab.recover(Target()) == await lab.contents(last)
-    assert len(list(lab.segment_folder.parent.glob("result*.age"))) == 1
 
 
 async def test_store_outage_bounds_memory_and_loses_nothing(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -449,20 +433,16 @@ async def test_revision_that_changes_a_key_twice_is_a_gap(lab: Lab) -> None:
     assert await lab.recover(Target()) == await lab.contents(last)
 
 
-async def result_manifest(lab: Lab) -> BackupManifest:
-    (name,) = (name for name in await lab.store.list() if name.startswith("result") and name.endswith(".json"))
-    return await restorable_manifest(lab.store, name.removesuffix(".json"))
-
-
-async def test_result_is_not_encrypted_for_a_retired_key(lab: Lab) -> None:
+async def test_replay_reads_the_segments_of_a_retired_key(lab: Lab) -> None:
     retired = pyrage.x25519.Identity.generate()
     await lab.back_up()
     for recipient in (str(retired.to_public()), RECIPIENT):
         async with lab.recording(recipients=(recipient,)):
-            await lab.wait_until_stored(await lab.put(b"key"))
+            last = await lab.wait_until_stored(await lab.put(b"key"))
     lab.mount_identity(f"{retired}\n{IDENTITY}")
-    await lab.recover(Target())
-    assert (await result_manifest(lab)).recipients == (RECIPIENT,)
+    stored = sorted(lab.segment_folder.parent.rglob("*"))
+    assert await lab.recover(Target()) == await lab.contents(last)
+    assert sorted(lab.segment_folder.parent.rglob("*")) == stored
 
 
 async def test_time_of_a_result_never_follows_a_write_that_it_lacks(lab: Lab) -> None:
@@ -474,8 +454,7 @@ async def test_time_of_a_result_never_follows_a_write_that_it_lacks(lab: Lab) ->
     await asyncio.sleep(1.1)
     async with lab.recording():
         await lab.wait_until_stored()
-    await lab.recover(Target(revision=revision))
-    assert (await result_manifest(lab)).started_at <= written_at
+    assert (await lab.select(Target(revision=revision)))["time"] <= written_at
 
 
 async def test_latest_point_ignores_the_backup_of_a_stale_member(lab: Lab) -> None:

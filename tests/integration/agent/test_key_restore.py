@@ -14,7 +14,13 @@ from pydantic import TypeAdapter
 
 from etcd_operator.agent.keyspace import restore, usage
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, STORE_VARIABLE, TASK_VARIABLE, Succeeded
+from etcd_operator.core.helper.protocol import (
+    NAME_VARIABLE,
+    REVISION_VARIABLE,
+    STORE_VARIABLE,
+    TASK_VARIABLE,
+    Succeeded,
+)
 from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.keyspace.transactions import TransactionLimits
@@ -102,6 +108,18 @@ async def test_only_missing_keys_without_a_lease_are_created(lab: Lab) -> None:
     for _attempt in range(2):
         assert await pod.run(preview) == {"result": {"keys": 201, "recreated": ["/app/2"], "deleted": []}}
     assert await values(lab) == small | large | {b"/app/1": b"before the preview", b"/app/2": b"after the preview"}
+
+
+@pytest.mark.merge
+async def test_key_that_only_a_segment_has_is_created(lab: Lab) -> None:
+    async with lab.recording():
+        pod = await Pod.for_new_backup(lab, Selection(prefix="/app"))
+        revision = await lab.put(b"/app/a")
+        await lab.wait_until_stored(await lab.put(b"/app/later"))
+    await lab.delete(b"/app")
+    lab.monkeypatch.setenv(REVISION_VARIABLE, str(revision))
+    await pod.run(await pod.run())
+    assert await values(lab) == {b"/app/a": b"value"}
 
 
 async def test_key_that_was_deleted_after_the_preview_does_not_return(lab: Lab) -> None:

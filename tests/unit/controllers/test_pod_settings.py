@@ -29,6 +29,7 @@ from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
 from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
+from etcd_operator.core.helper.protocol import REVISION_VARIABLE
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
 from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
 from etcd_operator.core.kube.views import Pod
@@ -37,7 +38,7 @@ from kubectl_etcd.model.members import client_pod
 from kubectl_etcd.model.uploads import Upload, upload_pod
 from kubectl_etcd.model.usage_pods import backup_pod, member_pod
 from support import backups
-from support.builders import live, make_state, observation
+from support.builders import live, make_applied, make_state, observation
 
 LOCATION = BackupLocation.model_validate({"store": {"volume": {"claimName": "backups"}}, "name": "old"})
 S3_ACCESS = store_access(EtcdBackup.model_validate(backups.raw_backup()).spec.store, "old")
@@ -81,10 +82,11 @@ def migration_pod(applied: AppliedCluster, task: MigrationTask) -> Manifest:
     return MigrationBuilder(migration, cluster_of(applied), "i").pod("m", task, "mark")
 
 
-def key_restore_pod(applied: AppliedCluster) -> Manifest:
+def key_restore_pod(applied: AppliedCluster, revision: int | None = None) -> Manifest:
     spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "b"}}, "keys": {"prefix": "/app"}}
     restore = EtcdKeyRestore.model_validate({"spec": spec})
-    run = build_run(restore, cluster_of(applied), RestoreSource(location=LOCATION), "https://a:2379")
+    source = RestoreSource(location=LOCATION.model_copy(update={"revision": revision}))
+    run = build_run(restore, cluster_of(applied), source, "https://a:2379")
     return run.task.build_pod("i", {})
 
 
@@ -320,3 +322,9 @@ def test_cluster_cannot_set_a_proxy_that_a_new_cluster_would_lack(name: str) -> 
     spec = {"containers": [{"name": "helper", "env": [{"name": name, "value": "http://proxy:3128"}]}]}
     (problem,) = find_spec_problems(desired_with(helpers={"podTemplate": {"spec": spec}}).spec)
     assert "proxyURL" in problem
+
+
+def test_key_restore_pod_replays_to_the_revision_of_its_source() -> None:
+    pod, other = (key_restore_pod(make_applied(), revision) for revision in (40, 41))
+    assert {"name": REVISION_VARIABLE, "value": "40"} in pod["spec"]["containers"][0]["env"]
+    assert pod["metadata"]["annotations"] != other["metadata"]["annotations"]

@@ -1,1 +1,1 @@
-"""The recorder, and the containers of a replay. `core.continuous` explains the design."""
+"""The recorder, and the replay of its segments. `core.continuous` explains the design."""

@@ -96,15 +96,6 @@ def decrypt(segment: Segment, content: bytes, identities: Sequence[Any]) -> byte
         raise AgentError(ErrorCode.DECRYPTION_KEY_MISSING, message, retryable=False) from None
 
 
-def can_decrypt(content: bytes, identity: Any) -> bool:
-    """Whether the private key is among the recipients of an encrypted segment."""
-    try:
-        pyrage.decrypt(content, [identity])
-    except pyrage.DecryptError:
-        return False
-    return True
-
-
 def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
     """Yield each revision of the span. Raises `DamagedError` if the content has others."""
     try:

@@ -7,6 +7,7 @@ can be wrong with them.
 import asyncio
 import contextlib
 import errno
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -67,7 +68,8 @@ async def merge_segments(
             return await _merge(store, manifest, base_file, output, target, progress)
     except InvalidSnapshotError as error:
         message = f"Cannot replay revisions on backup {manifest.name}. {error} {_describe_base_point(manifest)}"
-        raise AgentError(error.code, message, retryable=False) from error
+        # The base has the bytes that etcd sent, so it must not be reported as damaged.
+        raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False) from error
     except DivergedError as error:
         cause = f"Revision {error.revision} does not continue the history of backup {manifest.name}."
         raise AgentError(
@@ -91,10 +93,12 @@ async def _merge(
     store: SegmentStore, manifest: BackupManifest, base: BinaryIO, output: Path, target: MergeTarget, progress: Progress
 ) -> BackupManifest | None:
     progress.begin("Indexing")
+    started_at = time.monotonic()
     compaction = target.revision if target.compaction is None else target.compaction
     planner = await asyncio.to_thread(MergePlanner, base, compaction=compaction, on_progress=progress.update)
     if planner.revision >= target.revision:
         return None
+    count = target.revision - planner.revision
     timeline = await Timeline.of_base(store, manifest)
     parts = await _plan_segments(planner, timeline, target.revision, progress)
     plan = await asyncio.to_thread(planner.finish)
@@ -102,6 +106,7 @@ async def _merge(
     with output.open("w+b", buffering=_WRITE_BUFFER_BYTES) as file:
         sha256 = await _write(plan, base, timeline, parts, file, progress)
         size_bytes = file.tell()
+    print(f"Replayed {count} revisions in {time.monotonic() - started_at:.3f} s.", flush=True)
     return replace(
         manifest,
         revision=plan.revision,

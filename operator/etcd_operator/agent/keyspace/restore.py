@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,8 @@ from pydantic import TypeAdapter
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress, served_progress
-from etcd_operator.agent.restore.fetch import check_node_space, fetch
+from etcd_operator.agent.continuous.merging import MergeTarget
+from etcd_operator.agent.restore.fetch import check_node_space, fetch, requested_revision
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.clients.etcd.client import EtcdClient
@@ -74,8 +76,11 @@ async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> d
     if refusal := describe_unusable_backup(task, manifest):
         return {"refusal": refusal}
     path.unlink(missing_ok=True)  # An earlier attempt did not flush the file.
-    check_node_space(folder, manifest.snapshot_bytes, copies=1)
-    if (await fetch(store, name, path, progress))["snapshot_sha256"] != manifest.snapshot_sha256:
+    check_size, revision = partial(check_node_space, folder, copies=1), requested_revision(os.environ)
+    check_size(manifest.snapshot_bytes)
+    target = MergeTarget(revision=revision, check_size=check_size) if revision else None
+    fetched = await fetch(store, name, path, progress, target)
+    if fetched["stored_sha256"] != manifest.stored_sha256:
         raise AgentError(ErrorCode.STORE_ERROR, f"Backup {name} changed during the download.")
     tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
     try:
@@ -84,7 +89,7 @@ async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> d
             backup = await asyncio.to_thread(CurrentKeys, file, progress.update)
             async with EtcdClient(max_value_bytes=MAX_MIGRATED_VALUE_BYTES) as client:
                 endpoint = Endpoint(address=task.address, tls=tls)
-                return await KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint, progress).run()
+                return await KeyRestore(task, backup, fetched["snapshot_sha256"], client, endpoint, progress).run()
     except InvalidSnapshotError as error:
         raise AgentError(error.code, f"Cannot read backup {name}. {error}", retryable=False) from error
 

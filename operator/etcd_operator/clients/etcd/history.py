@@ -1,8 +1,8 @@
-"""Reads etcd's revisions from a watch, and writes them to a scratch etcd. All methods can raise `EtcdError`."""
+"""Reads etcd's revisions from a watch. All methods can raise `EtcdError`."""
 
 import asyncio
 import zlib
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Self
@@ -21,8 +21,6 @@ _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_by
 #: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _READ_TIMEOUT_SECONDS: Final = 5.0
-#: One revision can have millions of events, and the scratch etcd has no other client.
-_SCRATCH_TIMEOUT_SECONDS: Final = 3600.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,7 +50,9 @@ def _etcd_errors() -> Iterator[None]:
         raise error_from(error.code().name, error.details() or "") from None
 
 
-class _Connection:
+class HistoryReader:
+    """A connection to the etcd that is recorded."""
+
     def __init__(self, endpoint: Endpoint) -> None:
         self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
         self._keys = rpc.KVStub(self._channel)
@@ -70,10 +70,6 @@ class _Connection:
             request = rpc.RangeRequest(key=b"\0", count_only=True)
             header = (await self._keys.Range(request, timeout=_READ_TIMEOUT_SECONDS)).header
         return header.cluster_id, header.revision
-
-
-class HistoryReader(_Connection):
-    """A connection to the etcd that is recorded."""
 
     async def granted_ttl(self, lease_id: int) -> int:
         """Return the seconds for which a lease was granted, or 0 if it has ended."""
@@ -146,65 +142,3 @@ def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: in
         fingerprint=fingerprint,
         previous_fingerprint=previous_fingerprint,
     )
-
-
-class ScratchEtcd(_Connection):
-    """A connection to the temporary etcd of a replay."""
-
-    async def apply(self, change: Change) -> tuple[bool, int]:
-        """Write the events in one transaction, unless a key is not in the state that preceded them in the source.
-
-        Returns:
-            Whether the events were written, and the resulting revision.
-        """
-        request = rpc.TxnRequest()
-        for event in rpc.WatchResponse.FromString(change.events).events:
-            pair = event.kv
-            if event.type == rpc.Event.DELETE:
-                request.compare.add(key=pair.key, target=rpc.Compare.VERSION, result=rpc.Compare.GREATER, version=0)
-                request.success.add().request_delete_range.key = pair.key
-            else:
-                request.compare.add(key=pair.key, target=rpc.Compare.VERSION, version=pair.version - 1)
-                request.success.add(request_put=rpc.PutRequest(key=pair.key, value=pair.value, lease=pair.lease))
-        with _etcd_errors():
-            response = await self._keys.Txn(request, timeout=_SCRATCH_TIMEOUT_SECONDS)
-        return response.succeeded, response.header.revision
-
-    async def compact(self, revision: int) -> None:
-        """Discard the history before the revision, unless that has happened already."""
-        try:
-            with _etcd_errors():
-                request = rpc.CompactionRequest(revision=revision, physical=True)
-                await self._keys.Compact(request, timeout=_SCRATCH_TIMEOUT_SECONDS)
-        except EtcdError as error:
-            if error.kind != ErrorKind.COMPACTED:
-                raise
-
-    async def lease_ids(self) -> set[int]:
-        with _etcd_errors():
-            response = await self._leases.LeaseLeases(rpc.LeaseLeasesRequest(), timeout=_READ_TIMEOUT_SECONDS)
-        return {lease.ID for lease in response.leases}
-
-    async def grant_lease(self, lease_id: int, ttl_seconds: int) -> None:
-        with _etcd_errors():
-            request = rpc.LeaseGrantRequest(ID=lease_id, TTL=ttl_seconds)
-            await self._leases.LeaseGrant(request, timeout=_SCRATCH_TIMEOUT_SECONDS)
-
-    async def revoke_unused_leases(self, lease_ids: Iterable[int]) -> set[int]:
-        """Revoke those leases that have no keys, and return them. That does not change the revision."""
-        revoked = set()
-        with _etcd_errors():
-            for lease_id in lease_ids:
-                request = rpc.LeaseTimeToLiveRequest(ID=lease_id, keys=True)
-                if not (await self._leases.LeaseTimeToLive(request, timeout=_SCRATCH_TIMEOUT_SECONDS)).keys:
-                    revocation = rpc.LeaseRevokeRequest(ID=lease_id)
-                    await self._leases.LeaseRevoke(revocation, timeout=_SCRATCH_TIMEOUT_SECONDS)
-                    revoked.add(lease_id)
-        return revoked
-
-    async def renew_leases(self, lease_ids: Sequence[int]) -> dict[int, int]:
-        """Renew the leases, and return the seconds that each has now. That is 0 for a lease that has ended."""
-        requests = (rpc.LeaseKeepAliveRequest(ID=lease_id) for lease_id in lease_ids)
-        with _etcd_errors():
-            responses = self._leases.LeaseKeepAlive(requests, timeout=_SCRATCH_TIMEOUT_SECONDS)
-            return {response.ID: response.TTL async for response in responses}

@@ -10,8 +10,15 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.lineage import cluster_lineage
-from etcd_operator.core.backup.store_access import ETCD_CLIENT_PATH, StoreAccess, with_etcd_client, with_identity
+from etcd_operator.core.backup.store_access import (
+    ETCD_CLIENT_PATH,
+    StoreAccess,
+    with_etcd_client,
+    with_identity,
+    with_revision,
+)
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.continuous.replay_pod import replay_stages
 from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.keyspace.container import keyspace_container
@@ -23,8 +30,8 @@ from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, proxy_selector,
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods
 
 SUBCOMMAND = "restore-keys"
+_DOWNLOAD_STAGE = Stage(STORE_CONTAINER, "Downloading the backup", "Downloading")
 _PREVIEW_STAGES = (
-    Stage(STORE_CONTAINER, "Downloading the backup", "Downloading"),
     Stage(STORE_CONTAINER, "Reading the backup", "Reading"),
     Stage(STORE_CONTAINER, "Reading the current keys", "Comparing"),
 )
@@ -33,23 +40,27 @@ _WRITE_STAGE = Stage(STORE_CONTAINER, "Sending the transactions", "Writing")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KeyRestorePod(StoreTask):
-    """`identity` names the Secret with the private keys, if any."""
+    """`identity` names the Secret with the private keys, if any. `revision` is that of the `BackupLocation`."""
 
     cluster: str
     restore: KeyRestoreTask
     identity: str | None
+    revision: int | None
     arguments: tuple[str, ...] = (SUBCOMMAND,)
 
     @property
     def id(self) -> str:
-        return digest({"backup": self.backup, "restore": self._restore_json, "identity": self.identity})
+        source = [self.backup, self.revision]
+        return digest({"source": source, "restore": self._restore_json, "identity": self.identity})
 
     @property
     def _restore_json(self) -> str:
         return TypeAdapter(KeyRestoreTask).dump_json(self.restore).decode()
 
     def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
-        access = with_etcd_client(access, self.cluster, has_tls=bool(self.restore.certificate))
+        access = with_etcd_client(
+            with_revision(access, self.revision), self.cluster, has_tls=bool(self.restore.certificate)
+        )
         access = with_identity(access, self.identity) if self.identity else access
         access, container = keyspace_container(access, image, SUBCOMMAND, self._restore_json)
         return access, [container]
@@ -94,6 +105,7 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         limits=_transaction_limits(cluster.spec.options.extra),
         confirmed=confirmed,
     )
+    download = replay_stages(STORE_CONTAINER) if source.location.revision else (_DOWNLOAD_STAGE,)
     pod = KeyRestorePod(
         name=pod_name(restore),
         store=source.location.store,
@@ -101,7 +113,8 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         settings=helper_settings(cluster.spec),
         access=cluster.spec.access,
         deadline_seconds=int(spec.timeout.total_seconds()),
-        stages=(*_PREVIEW_STAGES, _WRITE_STAGE) if confirmed else _PREVIEW_STAGES,
+        stages=(*download, *_PREVIEW_STAGES, *([_WRITE_STAGE] if confirmed else [])),
+        revision=source.location.revision,
         cluster=cluster.metadata.name,
         restore=task,
         identity=spec.decryption.identity_ref.name if spec.decryption else None,

@@ -45,8 +45,6 @@ class BackupManifest:
         corrupt: etcd reported that the members' data is inconsistent.
         history: The entries of the cluster's restore history that name etcd cluster IDs. See `restore_history`.
         safety_snapshot: The backup has the data that a restore was about to replace.
-        replayed_from: For the result of a point-in-time recovery, the backup that it started from. `started_at` is then
-            the time that it reached.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.
     """
@@ -75,7 +73,6 @@ class BackupManifest:
     corrupt: bool = False
     history: tuple[str, ...] = ()
     safety_snapshot: bool = False
-    replayed_from: str = ""
     recipients: tuple[str, ...] = ()
     verified: str = "None"
     verification_error: str = ""

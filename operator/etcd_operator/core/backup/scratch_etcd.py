@@ -1,4 +1,4 @@
-"""Builds the containers that serve a downloaded snapshot on the loopback interface, for a test restore or a replay.
+"""Builds the containers that serve a downloaded snapshot on the loopback interface, for a test restore.
 
 An earlier container writes the snapshot and a certificate to `SCRATCH_FOLDER`. The data is deleted with the pod.
 """
@@ -23,8 +23,8 @@ def with_scratch_folder(access: StoreAccess) -> StoreAccess:
     return replace(access, mounts=(*access.mounts, SCRATCH_MOUNT), volumes=(*access.volumes, volume))
 
 
-def scratch_containers(cluster: EtcdClusterSpec, version: str, *flags: str) -> tuple[Manifest, Manifest]:
-    """Build the container that restores the snapshot, and the sidecar that runs etcd with these further flags."""
+def scratch_containers(cluster: EtcdClusterSpec, version: str) -> tuple[Manifest, Manifest]:
+    """Build the container that restores the snapshot, and the sidecar that runs etcd."""
     member_flags = [
         f"--data-dir={SCRATCH_FOLDER}/data",
         f"--initial-cluster=default={_PEER_URL}",
@@ -39,7 +39,6 @@ def scratch_containers(cluster: EtcdClusterSpec, version: str, *flags: str) -> t
         f"--advertise-client-urls=https://{SCRATCH_ADDRESS}",
         "--listen-peer-urls=http://127.0.0.1:2380",
         *loopback_tls(f"{SCRATCH_FOLDER}/{SCRATCH_TLS}"),
-        *flags,
     ]
 
     def container(name: str, command: list[str]) -> Manifest:

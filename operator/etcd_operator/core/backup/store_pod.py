@@ -11,7 +11,7 @@ from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels, task_of
 from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress, allow_progress_reads
-from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.protocol import Failed, Succeeded
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
 from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status, task_containers
 from etcd_operator.core.kube.compare import digest
@@ -25,7 +25,6 @@ from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.steps import ApplyPolicy, Create, Delete, Step
 
 STORE_CONTAINER = "store"
-RESTARTS_BEFORE_NEW_REPLAY = 3
 #: The seconds between reconciles while a pod has no result. No watch reports the Events that explain a delay.
 STORE_POD_POLL_SECONDS = 15.0
 #: Ends a pod that hangs, for example on a volume. A controller then creates another.
@@ -188,11 +187,7 @@ class StoreRun:
             return self._create() if self.image else ()
         if isinstance(self.result, Succeeded):
             return ()
-        is_interrupted = isinstance(self.result, Failed) and self.result.code == ErrorCode.REPLAY_INTERRUPTED
-        # The kubelet's delay between restarts limits how often a new pod downloads the base.
-        restarts = sum(container.restart_count for container in task_containers(self.pod))
-        must_begin_again = is_interrupted and restarts >= RESTARTS_BEFORE_NEW_REPLAY
-        is_usable = self._current_pod and not self.pod.is_finished and not must_begin_again
+        is_usable = self._current_pod and not self.pod.is_finished
         has_current_settings = self.pod.annotations.get(SETTINGS_DIGEST) == self.task.settings_digest
         return () if is_usable and has_current_settings else self.cleanup_steps()
 

@@ -1,10 +1,9 @@
-"""The tasks that the operator gives to the recorder and to a replay, and the report that the recorder serves."""
+"""The tasks that the operator gives to the recorder and to a replay test, and the report that the recorder serves."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
 from etcd_operator.core.continuous.segments import Recording, Span
-from etcd_operator.core.continuous.windows import Target
 
 #: How often the recorder stores a segment while etcd is idle.
 IDLE_SEGMENT_SECONDS: Final = 300
@@ -49,28 +48,17 @@ class RecorderReport:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ReplayTask:
-    """What to replay.
+class ReplayTestTask:
+    """A test of the segments between two bases.
 
     Attributes:
-        schedule: The schedule that recorded the segments, or "" for the only one in the store.
-        cluster: "NAMESPACE/NAME" of the schedule's EtcdCluster, or "" for any. Schedules can share a name and a store.
-        base: The backup to start from, or "" to choose it. Its name identifies the schedule.
-        accepted: The schedule's backups that the user has accepted in place of all earlier ones.
-        result: The name of the backup that the replay stores.
-        result_id: The ID of that backup. A repeated replay finds its earlier result by this.
-        etcd_version: That of the scratch etcd.
-        expected: For a test, instead of `target` and `result`: the later base that the replay of `base` must equal.
+        base: The backup to start from. Its name identifies the schedule.
+        expected: The later backup, which the result must equal.
+        etcd_version: That of the etcd that serves the result.
     """
 
-    schedule: str = ""
-    cluster: str = ""
-    base: str = ""
-    accepted: tuple[str, ...] = ()
-    target: Target = field(default_factory=Target)
-    result: str = ""
-    result_id: str = ""
-    expected: str = ""
+    base: str
+    expected: str
     etcd_version: str
 
 

@@ -58,7 +58,7 @@ class Purpose(StrEnum):
     RELAY = "relay"
     #: Restores a backup into a new data directory on a member's volume. Task: that directory's ID and the claim's UID.
     RESTORE = "restore"
-    #: Tests a backup store, reads its backups, or replays its segments. Task: a digest of the inputs.
+    #: Tests a backup store, reads its backups, or tests its segments. Task: a digest of the inputs.
     STORE = "store"
     #: Receives a snapshot file from the kubectl plugin. Task: the SHA-256 digest of the file.
     UPLOAD = "upload"

@@ -45,7 +45,7 @@ IDENTITY_VARIABLE: Final = "BACKUP_IDENTITY"
 EXIT_RETRYABLE: Final = 1
 EXIT_PERMANENT: Final = 3
 
-#: The temporary etcd of a test restore or a replay, and the names of its snapshot and certificates in their folder.
+#: The temporary etcd of a test restore, and the names of its snapshot and certificates in their folder.
 SCRATCH_ADDRESS: Final = "127.0.0.1:2379"
 SCRATCH_SNAPSHOT: Final = "snapshot.db"
 SCRATCH_TLS: Final = "tls"
@@ -54,13 +54,11 @@ SCRATCH_TLS: Final = "tls"
 PROGRESS_PORT: Final = 8082
 #: The port on which a pod serves a backup from a volume to other nodes. See `agent.restore.relay`.
 RELAY_PORT: Final = 8083
-#: The port of the startup probe of the container that keeps a replay's leases alive. See `agent.continuous.leases`.
-LEASES_PORT: Final = 8084
 
 #: What an agent is doing. Opening checks the store, and Connecting probes the members.
 Phase = Literal[
     "Opening", "Connecting", "Saving", "Verifying", "Downloading", "Reading", "Indexing", "Collecting", "Merging",
-    "Replaying", "Defragmenting", "Comparing", "Writing",
+    "Comparing", "Writing",
 ]  # fmt: skip
 
 
@@ -85,7 +83,6 @@ class ErrorCode(StrEnum):
     MANIFEST_UNREADABLE = "ManifestUnreadable"
     NOT_A_SNAPSHOT = "NotASnapshot"
     QUOTA_EXCEEDED = "QuotaExceeded"
-    REPLAY_INTERRUPTED = "ReplayInterrupted"
     SEGMENT_DAMAGED = "SegmentDamaged"
     SOURCE_ALARM = "SourceAlarm"
     SOURCE_CHANGED = "SourceChanged"

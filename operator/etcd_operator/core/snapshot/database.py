@@ -1,7 +1,6 @@
 """Reads the settings and the keys in etcd's buckets (server/storage/schema/bucket.go)."""
 
 import re
-import zlib
 from array import array
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -54,7 +53,6 @@ class Contents:
     Attributes:
         stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. In old etcd
             releases, a compaction can delete the latest entries, so `Settings.compacted_revision` can be higher.
-        fingerprint: The CRC-32 of the encoded key-value pairs that `stored_revision` has put.
         keys: The number of keys, or None if the database stores more than `MAX_COUNTED_REVISIONS` revisions.
         size_bytes: The size of the database, to which etcd's quota applies.
         in_use_bytes: The size without free pages.
@@ -63,7 +61,6 @@ class Contents:
     """
 
     stored_revision: int
-    fingerprint: int
     keys: int | None
     size_bytes: int
     in_use_bytes: int
@@ -96,7 +93,7 @@ def read_contents(file: BinaryIO) -> Contents:
     for name, entries in database.buckets():
         for entry in entries:
             if name == b"key":
-                history.add(entry, database.read_value(entry))
+                history.add(entry)
     keys, current_bytes = None, database.visited_bytes
     if history.count <= MAX_COUNTED_REVISIONS:
         keys, key_bytes = 0, 0
@@ -106,7 +103,6 @@ def read_contents(file: BinaryIO) -> Contents:
         current_bytes = database.visited_bytes * key_bytes // max(history.total_bytes, 1)
     return Contents(
         stored_revision=main_revision(history.last_name),
-        fingerprint=history.fingerprint,
         keys=keys,
         size_bytes=database.header.size_bytes,
         in_use_bytes=database.visited_bytes,
@@ -178,19 +174,14 @@ class _History:
         self.count = 0
         self.total_bytes = 0
         self.last_name = b""
-        self.fingerprint = 0
         self._groups = [(array("q"), array("I")) for _ in range(_GROUPS)]
 
-    def add(self, entry: Entry, value: bytes) -> None:
+    def add(self, entry: Entry) -> None:
         if len(entry.key) not in (REVISION_BYTES, REVISION_BYTES + 1):
             raise damaged("The database has an invalid revision.")
         self.count += 1
         self.total_bytes += entry.size_bytes
         is_deletion = len(entry.key) > REVISION_BYTES
-        if entry.key[:8] != self.last_name[:8]:
-            self.fingerprint = 0
-        if not is_deletion:
-            self.fingerprint = zlib.crc32(value, self.fingerprint)
         self.last_name = entry.key
         # An earlier revision bump leaves an entry without a value.
         if entry.value and self.count <= MAX_COUNTED_REVISIONS:

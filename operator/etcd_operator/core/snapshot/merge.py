@@ -6,7 +6,7 @@ appends the writes to those of the base, and leaves out what a compaction would 
 1. `MergePlanner` checks that each key's version continues, and finds the entries that remain.
 2. `MergeWriter` copies these entries to a new file.
 
-The result depends only on the input. Memory holds no values: see `core.snapshot.space.merge_memory_bytes`.
+The result depends only on the input. Memory holds a digest of each key and the size of each write, but no values.
 """
 
 import hashlib

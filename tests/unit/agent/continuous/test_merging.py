@@ -117,6 +117,17 @@ async def test_base_that_has_the_revision_is_the_result(replay: Replay, revision
     assert hashlib.sha256(replay.path.read_bytes()).hexdigest() == base.snapshot_sha256
 
 
+async def test_snapshot_can_be_several_segments_ahead_of_its_manifest(replay: Replay) -> None:
+    """Restores failed in this case in gardener/etcd-backup-restore#1044."""
+    history, source = replay.history, random.Random(1)
+    history.write_randomly(source, 12)
+    await history.save_base(replay.store, revision=3)
+    history.write_randomly(source, 3)
+    for first in (2, 7, 12):
+        await history.save_segment(replay.store, first, first + 4)
+    assert (await replay.buckets(16))[b"key"] == history.entries(16, compaction=16)
+
+
 async def test_small_buckets_come_from_the_base_but_alarms_do_not(replay: Replay) -> None:
     copied = {b"authUsers": {b"root": b"user"}, b"cluster": {b"clusterVersion": b"3.5.0"}, b"future": {}}
     await replay.record(buckets=copied | {b"alarm": {b"nospace": b""}, b"meta": {b"term": b"2"}})

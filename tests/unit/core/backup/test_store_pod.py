@@ -1,6 +1,5 @@
 """A pod that uses only a store gets no access that its author could not grant."""
 
-import json
 from collections.abc import Mapping
 
 import pytest
@@ -10,12 +9,10 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.core.backup.store_access import store_identity
-from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun
-from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.steps import Create
 from support import schedules
-from support.helpers import agent_error
 
 STORE = {"s3": {"bucket": "etcd"}}
 SIDECAR = {"spec": {"containers": [{"name": "extra", "image": "extra"}]}}
@@ -41,20 +38,6 @@ def test_pod_is_replaced_after_its_network_access_changes() -> None:
     pod = Pod({**create.manifest, "metadata": {**create.manifest["metadata"], "uid": "u"}})
     assert check({}, pod).steps() == ()
     assert check(BACKUPS_TO, pod).steps()[-1].action() == f"delete Pod {pod.name}"
-
-
-@pytest.mark.parametrize(
-    ("code", "restarts", "is_replaced"),
-    [(ErrorCode.REPLAY_INTERRUPTED, 2, False), (ErrorCode.REPLAY_INTERRUPTED, 3, True), (ErrorCode.UNKNOWN, 3, False)],
-)
-def test_interrupted_replay_gets_a_new_pod_after_some_restarts(code: str, restarts: int, is_replaced: bool) -> None:
-    _, create = check({}).steps()
-    assert isinstance(create, Create)
-    failure = {"terminated": {"exitCode": 1, "message": json.dumps(agent_error("It failed.", code=code))}}
-    container = {"name": STORE_CONTAINER, "state": {"running": {}}, "lastState": failure, "restartCount": restarts}
-    status = {"phase": "Running", "containerStatuses": [container]}
-    pod = Pod({**create.manifest, "metadata": {**create.manifest["metadata"], "uid": "u"}, "status": status})
-    assert bool(check({}, pod).steps()) == is_replaced
 
 
 @pytest.mark.parametrize(

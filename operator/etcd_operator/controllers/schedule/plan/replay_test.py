@@ -11,8 +11,8 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.controllers.schedule.state.recording import base_of, should_record
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.store_pod import StoreRun, delete_store_pod
-from etcd_operator.core.continuous.protocol import ReplayTask
-from etcd_operator.core.continuous.replay_pod import ReplayPod, replay_pod_name
+from etcd_operator.core.continuous.protocol import ReplayTestTask
+from etcd_operator.core.continuous.replay_pod import ReplayTestPod, replay_pod_name
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.settings import helper_settings, layer_settings
 from etcd_operator.core.problem import Problem, sentences
@@ -41,12 +41,12 @@ def find_due_test(observed: Observation) -> StoreRun | None:
     if replace(recording, invalid=()).reach(base_of(observed, first).timeline, first.revision) < second.revision:
         return None
     identity = schedule.spec.encryption.identity_ref if schedule.spec.encryption else None
-    task = ReplayPod(
+    task = ReplayTestPod(
         name=replay_pod_name(schedule),
         store=schedule.spec.store,
         settings=layer_settings(helper_settings(cluster), schedule.spec.helpers),
         access=cluster.access if may_have_egress_rules(schedule, cluster) else None,
-        replay=ReplayTask(
+        test=ReplayTestTask(
             base=first.name, expected=second.name, etcd_version=observed.cluster.version or cluster.version
         ),
         cluster=cluster,

@@ -23,11 +23,12 @@ from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH, startup_timeout
 from etcd_operator.core.backup.store_access import StoreAccess
+from etcd_operator.core.continuous.replay_pod import replay_memory_limit, replay_stages
 from etcd_operator.core.etcd.config import MAX_LEARNERS, etcd_command
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.helper.pod import Purpose, helper_pod, loopback_tls
 from etcd_operator.core.helper.progress import Stage
-from etcd_operator.core.helper.protocol import STAGING_SUFFIX
+from etcd_operator.core.helper.protocol import REVISION_VARIABLE, STAGING_SUFFIX
 from etcd_operator.core.helper.status import task_containers
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
@@ -47,6 +48,7 @@ _FINAL_STAGES = (
     Stage(FINISH_CONTAINER, "Flushing the data to disk"),
 )
 _BACKUP_STAGES = (Stage(FETCH_CONTAINER, "Downloading the backup", "Downloading"), *_FINAL_STAGES)
+_REPLAY_STAGES = (*replay_stages(FETCH_CONTAINER), *_FINAL_STAGES)
 #: A migration starts its pods before its snapshot exists, so that their start adds no downtime.
 _WAIT_FLAG = "--wait"
 _MIGRATION_STAGES = (Stage(FETCH_CONTAINER, "Waiting for the snapshot", "Opening"), *_BACKUP_STAGES)
@@ -69,10 +71,21 @@ class StagingTarget:
     marker: str
 
 
+def is_replaying(pod: Pod) -> bool:
+    """Whether the pod merges recorded revisions into its backup."""
+    return any(_has_revision(container) for container in pod.spec.get("initContainers", ()))
+
+
+def _has_revision(container: Manifest) -> bool:
+    return any(variable.get("name") == REVISION_VARIABLE for variable in container.get("env", ()))
+
+
 def stages_of(pod: Pod) -> tuple[Stage, ...]:
     """Return the stages of a pod that writes a new data directory, or () for any other pod."""
     if any(_WAIT_FLAG in container.get("command", ()) for container in pod.spec.get("initContainers", ())):
         return _MIGRATION_STAGES
+    if is_replaying(pod):
+        return _REPLAY_STAGES
     containers = {status.name for status in task_containers(pod)}
     return next((stages for stages in (_BACKUP_STAGES, _COPY_STAGES) if stages[0].container in containers), ())
 
@@ -96,6 +109,8 @@ def build_staging_pod(
     fetch["command"].append(f"--quota-bytes={quota_bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
+    if _has_revision(fetch):
+        fetch["resources"]["limits"]["memory"] = replay_memory_limit(applied.spec)
     etcdutl, finish = _restore_containers(applied, restore, target.member, target.image)
     etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum, if there is one.
     return _pod(applied, target, [fetch, etcdutl, finish], access)

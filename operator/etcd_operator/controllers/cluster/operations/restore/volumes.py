@@ -7,7 +7,11 @@ from datetime import datetime, timedelta
 from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod
 from etcd_operator.controllers.cluster.operations.restore.request import hash_bootstrap_source
 from etcd_operator.controllers.cluster.operations.restore.rollback import diagnose_rollback_pod
-from etcd_operator.controllers.cluster.operations.restore.staging_pod import FETCH_CONTAINER, FINISH_CONTAINER
+from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
+    FETCH_CONTAINER,
+    FINISH_CONTAINER,
+    is_replaying,
+)
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
@@ -25,6 +29,10 @@ from etcd_operator.core.problem import sentences
 STAGING_BACKOFF = Backoff(minimum=timedelta(seconds=5), maximum=timedelta(minutes=5), factor=0.5)
 
 
+_REPLAY_MEMORY_MESSAGE = (
+    "The replay ran out of memory. It needs up to 400 bytes for each key. Raise the memory limit in "
+    "spec.helpers.resources, and check that the node has that much free beside the member."
+)
 _NO_EXPANSION_MESSAGE = (
     "Volumes are not expanded before bootstrap, so delete the EtcdCluster and its empty PersistentVolumeClaims, and "
     "create it again with the larger size."
@@ -110,6 +118,8 @@ def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str)
         return replace(volume, problem=problem, permanent=not status.retryable, error_code=status.code)
     if isinstance(status, Failed) and not status.retryable:
         return replace(volume, problem=status.message, permanent=True, error_code=status.code)
+    if is_replaying(pod) and (ended := pod.container(FETCH_CONTAINER).terminated) and ended.reason == "OOMKilled":
+        return replace(volume, problem=_REPLAY_MEMORY_MESSAGE)
     return replace(volume, problem=diagnose_helper_pod(state, member, pod))
 
 
