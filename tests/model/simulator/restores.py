@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import Alarm, hex_id
 from etcd_operator.core.kube.names import Manifest
@@ -41,6 +42,10 @@ class Backup:
     #: The digest of the snapshot. If it is empty, staging pods report the name of the backup instead.
     sha256: str = ""
 
+    @property
+    def keys(self) -> frozenset[str]:
+        return frozenset(entry.removeprefix("put ") for entry in self.entries)
+
 
 @dataclass
 class Backups:
@@ -53,6 +58,8 @@ class Backups:
     broken: set[str] = field(default_factory=set)
     #: Data directories that a staging pod's etcd cannot open.
     unreadable_data: list[Data] = field(default_factory=list)
+    #: Runs the container that downloads a backup with a digest, and returns the result. It can raise `AgentError`.
+    download: Callable[[Manifest], Backup] | None = None
 
 
 def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups, clock: Callable[[], datetime]) -> None:
@@ -101,6 +108,13 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
             error = agent_error("No private key matches.", retryable=False, code="DecryptionKeyMissing")
             _finish_pod(pod, "Failed", 1, error, clock())
             return
+        if backups.download and backup.sha256:
+            try:
+                backup = backups.download(pod["spec"]["initContainers"][0])
+            except AgentError as failure:
+                error = agent_error(str(failure), retryable=failure.retryable, code=failure.code)
+                _finish_pod(pod, "Failed", 1, error, clock())
+                return
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
         result |= {"etcd_version": backup.version, "auth_enabled": backup.auth_enabled}
         result |= {"snapshot_sha256": backup.sha256 or name, "cluster_id": backup.cluster_id}

@@ -18,7 +18,8 @@ from model.simulator.product.user import STORE
 from support.encryption import RECIPIENT
 
 SCHEDULE, RESTORE = ("EtcdBackupSchedule", "a-auto"), ("EtcdRestore", "a-back")
-FROM_SCHEDULE, FROM_STORE = {"scheduleRef": {"name": "a-auto"}}, {"location": {"store": STORE}}
+FROM_SCHEDULE, FROM_STORE = {"scheduleRef": {"name": "a-auto"}}, {"store": STORE}
+LATEST: Manifest = {}
 
 
 @pytest.fixture(autouse=True)
@@ -69,7 +70,7 @@ def pass_a_moment(world: Simulation) -> tuple[Manifest, frozenset[str]]:
 
 
 def restore(world: Simulation, target: Manifest, source: Manifest = FROM_SCHEDULE, name: str = "a-back") -> str:
-    world.user.restore(name, source, recoveryTarget=target)
+    world.user.restore(name, {**source, **target})
     world.settle()
     return world.phase("EtcdRestore", name)
 
@@ -114,29 +115,22 @@ def test_restore_starts_a_new_window_and_the_old_one_stays_recoverable(world: Si
     assert keys(world) == expected
 
 
-@pytest.mark.parametrize("how", ["newCluster", "bootstrap", "bootstrap by schedule"])
+@pytest.mark.parametrize("how", ["store", "schedule"])
 @pytest.mark.sampled(every=2)
 def test_disaster_loses_only_the_unrecorded_writes(world: Simulation, how: str) -> None:
     record(world)
     pass_a_moment(world)
     world.run(12)
-    expected, spec = keys(world), world.user.specs["EtcdCluster", "a"]
-    if how != "bootstrap by schedule":
+    expected = keys(world)
+    if how == "store":
         world.user.delete(*SCHEDULE)
     lose_cluster(world)
-    if how == "newCluster":
-        world.user.restore(
-            "a-back", FROM_STORE, recoveryTarget={"latest": True}, newCluster={"name": "a", "spec": spec}
-        )
-    else:
-        bootstrap = {"from": FROM_STORE if how == "bootstrap" else FROM_SCHEDULE, "recoveryTarget": {"latest": True}}
-        world.user.create("EtcdCluster", "a", {**spec, "bootstrap": bootstrap})
+    world.user.rebuild("a", FROM_STORE if how == "store" else FROM_SCHEDULE)
     world.settle()
     assert world.is_ready("EtcdCluster", "a")
     assert keys(world) == expected
     assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
-    if how != "newCluster":
-        assert any("reached revision" in event for event in world.operator.events)
+    assert any("reached revision" in event for event in world.operator.events)
 
 
 def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
@@ -144,12 +138,12 @@ def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
     target, expected = pass_a_moment(world)
     spec = world.user.specs["EtcdCluster", "a"]
     lose_cluster(world)
-    bootstrap = {"from": FROM_SCHEDULE, "recoveryTarget": {"time": "2025-01-01T00:00:00Z"}}
+    bootstrap = {"from": {**FROM_SCHEDULE, "time": "2025-01-01T00:00:00Z"}}
     world.user.create("EtcdCluster", "a", {**spec, "bootstrap": bootstrap})
     world.settle()
     assert "The nearest recoverable point is" in world.status("EtcdCluster", "a")["message"]
     assert world.leader("a") is None
-    world.user.edit("EtcdCluster", "a", bootstrap={"recoveryTarget": target})
+    world.user.edit("EtcdCluster", "a", bootstrap={"from": target})
     world.settle()
     assert keys(world) == expected
 
@@ -161,7 +155,7 @@ def test_latest_point_of_a_recreated_empty_cluster_is_refused(world: Simulation)
     world.user.apply_again("EtcdCluster", "a")
     world.settle()
     world.run(20, seconds=3)
-    assert restore(world, {"latest": True}) == "Failed"
+    assert restore(world, LATEST) == "Failed"
     assert restore(world, target, name="a-again") == "Completed"
     assert keys(world) == expected
 
@@ -265,7 +259,7 @@ def test_wipe_keeps_the_segments_from_before_it(world: Simulation) -> None:
 def test_nothing_expires_while_a_replay_waits_for_its_key(world: Simulation) -> None:
     record(world, keep_last=1, encrypted=True)
     target, expected = pass_a_moment(world)
-    spec = {"clusterRef": {"name": "a"}, "from": FROM_SCHEDULE, "recoveryTarget": target, "timeout": "24h"}
+    spec = {"clusterRef": {"name": "a"}, "from": {**FROM_SCHEDULE, **target}, "timeout": "24h"}
     world.user.create(*RESTORE, spec)
     world.wait_for_scheduled_backups(2)
     assert "cannot replay" in world.status(*RESTORE)["message"]
@@ -340,7 +334,7 @@ def test_network_policy_of_a_user_is_left_alone(world: Simulation) -> None:
 @pytest.mark.slow
 def test_stuck_bootstrap_pauses_only_the_retention_of_its_source_and_is_named(world: Simulation, schedule: str) -> None:
     record(world, keep_last=1)
-    bootstrap = {"from": {"scheduleRef": {"name": schedule}}, "recoveryTarget": {"time": "2025-01-01T00:00:00Z"}}
+    bootstrap = {"from": {"scheduleRef": {"name": schedule}, "time": "2025-01-01T00:00:00Z"}}
     world.user.create("EtcdCluster", "a-copy", {"bootstrap": bootstrap})
     world.wait_for_scheduled_backups(2)
     world.run(10, seconds=3)
@@ -384,7 +378,7 @@ def test_replay_that_hangs_changes_nothing_and_releases_the_backups(world: Simul
     target, _ = pass_a_moment(world)
     expected = keys(world)
     world.jobs.hang = True
-    world.user.restore("a-back", FROM_SCHEDULE, recoveryTarget=target, timeout="10m")
+    world.user.restore("a-back", {**FROM_SCHEDULE, **target}, timeout="10m")
     world.run(3)
     assert "Any write ends that wait" in world.status(*RESTORE)["message"]
     if end == "deletion":
@@ -410,7 +404,7 @@ def test_rollback_returns_the_later_writes_and_is_recorded(world: Simulation) ->
     world.run(10, seconds=10)
     wait_until_recording(world)
     assert len({window["clusterID"] for window in windows(world)}) == 3
-    assert restore(world, {"latest": True}, name="a-again") == "Completed"
+    assert restore(world, LATEST, name="a-again") == "Completed"
     assert keys(world) == expected
 
 
@@ -457,7 +451,7 @@ def test_named_base_recovers_the_latest_point_of_its_own_cluster(world: Simulati
     expected = keys(world)
     restore(world, target)
     wait_until_recording(world)
-    assert restore(world, {"latest": True}, {"backupRef": {"name": base}}, name="a-again") == "Completed"
+    assert restore(world, LATEST, {"backupRef": {"name": base}}, name="a-again") == "Completed"
     assert keys(world) == expected
 
 
@@ -473,7 +467,7 @@ def test_latest_point_is_refused_if_only_segments_have_the_lost_data(world: Simu
     world.user.apply_again("EtcdCluster", "a")
     world.settle()
     world.run(20, seconds=3)
-    assert restore(world, {"latest": True}, source) == "Failed"
+    assert restore(world, LATEST, source) == "Failed"
     assert "from.backupRef" in world.status(*RESTORE)["message"]
 
 
@@ -504,7 +498,7 @@ def test_accepted_backup_allows_the_latest_point_and_keeps_no_segments(world: Si
     world.wait_for_scheduled_backups(3)
     wait_until_recording(world)
     assert early.isdisjoint(world.bucket.segment_names())
-    assert restore(world, {"latest": True}) == "Completed"
+    assert restore(world, LATEST) == "Completed"
 
 
 @pytest.mark.parametrize("cluster", [{"version": NEWER}], indirect=True)
@@ -563,14 +557,14 @@ def test_idle_time_before_an_outage_can_be_recovered(world: Simulation) -> None:
     record(world)
     pass_a_moment(world)
     world.run(10, seconds=20)
-    target, spec = {"time": timestamp(world.now - timedelta(seconds=60))}, world.user.specs["EtcdCluster", "a"]
+    time, expected = timestamp(world.now - timedelta(seconds=60)), keys(world)
     world.faults.outage("a")
     world.run(3)
     lose_cluster(world)
     world.faults.end_all()
-    world.user.restore("a-back", FROM_STORE, recoveryTarget=target, newCluster={"name": "a", "spec": spec})
+    world.user.rebuild("a", {**FROM_STORE, "time": time})
     world.settle()
-    assert world.phase(*RESTORE) == "Completed"
+    assert keys(world) == expected
 
 
 def damage_last_writes(world: Simulation) -> None:
@@ -632,8 +626,8 @@ def test_latest_point_is_refused_after_a_restore_that_was_not_recorded(world: Si
     assert restore(world, target) == "Completed"
     world.user.fill("a", 5)
     expected = keys(world)
-    assert restore(world, {"latest": True}, source, name="a-again") == "Failed"
+    assert restore(world, LATEST, source, name="a-again") == "Failed"
     assert keys(world) == expected
     assert "from.backupRef" in world.status("EtcdRestore", "a-again")["message"]
-    assert restore(world, {"latest": True}, {"backupRef": {"name": base}}, name="a-named") == "Completed"
+    assert restore(world, LATEST, {"backupRef": {"name": base}}, name="a-named") == "Completed"
     assert keys(world) == abandoned

@@ -68,7 +68,7 @@ def test_keys_return_from_a_point_in_time(world: Simulation) -> None:
     world.run(5, seconds=3)
     expected, time = keys(world), timestamp(world.now)
     world.run(5, seconds=3)
-    later = preview(world, source={"scheduleRef": {"name": "a-auto"}}, recoveryTarget={"time": time})
+    later = preview(world, source={"scheduleRef": {"name": "a-auto"}, "time": time})
     confirm(world)
     assert keys(world) == expected | later
 

@@ -10,7 +10,7 @@ from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
 
 SCHEDULE = ("EtcdBackupSchedule", "a-auto")
-LATEST = {"location": {"store": STORE, "latest": True}}
+LATEST = {"store": STORE}
 
 
 @pytest.fixture(autouse=True)
@@ -111,15 +111,16 @@ def test_deletion_of_a_locked_backup_names_the_lock(world: Simulation) -> None:
 
 def test_latest_backup_is_restored_without_any_object(world: Simulation) -> None:
     for name in ("a-old", "a-new"):
+        world.user.fill("a", 1)
         back_up(world, name)
         world.user.delete("EtcdBackup", name)
     world.user.delete("EtcdCluster", "a")
     world.settle()
     world.user.delete_claims("a")
     world.settle()
-    world.user.restore_as_new_cluster("a-back", LATEST)
-    world.run_until(lambda: world.is_ready("EtcdRestore", "a-back"))
-    assert (world.status("EtcdRestore", "a-back")["backup"], store_objects(world)) == ("a-new", [])
+    world.user.rebuild("a", LATEST)
+    world.settle()
+    assert (world.keys("a"), store_objects(world)) == (world.bucket.backups["a-new"].keys, [])
 
 
 def test_latest_backup_of_another_cluster_does_not_replace_the_data(world: Simulation) -> None:

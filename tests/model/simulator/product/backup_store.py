@@ -57,9 +57,9 @@ class ObjectStore:
         self._is_read_only = state == "read-only"
         self._staged.unreachable = state == "unreachable"
 
-    def encode_snapshot(self, content: Backup) -> bytes:
-        """Return a unique file that stands for the content, with the checksum that etcd appends."""
-        database = str(len(self._snapshots)).encode().ljust(512)
+    def encode_snapshot(self, content: Backup, name: str = "") -> bytes:
+        """Return a file that stands for the content, with the checksum that etcd appends. It is unique unless named."""
+        database = (name or str(len(self._snapshots))).encode().ljust(512)
         file = database + hashlib.sha256(database).digest()
         sha256 = hashlib.sha256(file).hexdigest()
         self._snapshots[sha256] = replace(content, sha256=sha256)
@@ -139,8 +139,7 @@ class ObjectStore:
 
     def _complete(self, manifest: BackupManifest) -> None:
         content = self._snapshots[manifest.snapshot_sha256]
-        keys = frozenset(entry.removeprefix("put ") for entry in content.entries)
-        backup = StoredBackup(manifest=manifest, keys=keys, serial=[*self._snapshots].index(content.sha256))
+        backup = StoredBackup(manifest=manifest, keys=content.keys, serial=[*self._snapshots].index(content.sha256))
         assert self.backups.get(manifest.name, backup).serial == backup.serial, f"{manifest.name} was overwritten"
         self.backups[manifest.name] = backup
         self.history.append(backup)

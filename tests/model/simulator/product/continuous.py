@@ -1,46 +1,32 @@
-"""The pods of continuous backup. They run the agent's real code for segments, windows and the choice of a base.
+"""The recorders of continuous backup. They run the agent's real code for segments.
 
 A revision is one entry of the simulated log, and the events of a change are that entry's text.
 """
 
 import asyncio
-import json
-import os
-import tempfile
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, redirect_stdout, suppress
-from dataclasses import replace
-from pathlib import Path
-from types import SimpleNamespace
+from contextlib import redirect_stdout, suppress
 from typing import Any
-from unittest.mock import patch
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.backup import save
-from etcd_operator.agent.backup.source import SnapshotSource
-from etcd_operator.agent.common.progress import Progress
-from etcd_operator.agent.continuous import prepare
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.recorder import LIST_SECONDS, Recorder
-from etcd_operator.agent.continuous.replay import read_planned_records, result_task
 from etcd_operator.agent.store.errors import StoreError
-from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.clients.etcd.history import Change
-from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask, ReplayTask
+from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.helper.pod import Purpose
-from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, SCRATCH_SNAPSHOT, TASK_VARIABLE
+from etcd_operator.core.helper.protocol import TASK_VARIABLE
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import CLIENT_OF, PURPOSE_LABEL, Manifest
-from model.simulator.applied import live_puts
 from model.simulator.etcd import Data
 from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
-from model.simulator.product.backup_store import ObjectStore, no_blocks
-from support.manifests import is_terminating, secret_data
+from model.simulator.product.backup_store import ObjectStore
+from support.manifests import is_terminating
 
 
 def run_async(work: Coroutine[Any, Any, Any]) -> Any:
@@ -158,80 +144,3 @@ class Recorders:
 
 def variable(container: Manifest, name: str) -> str:
     return next((item["value"] for item in container["env"] if item["name"] == name), "")
-
-
-class Replays:
-    """Runs all containers of a replay pod at once."""
-
-    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
-        self._store = kubernetes.store
-        self._bucket = bucket
-        #: Called with the task, the etcd cluster ID and the keys of each result.
-        self.on_result: Callable[[ReplayTask, str, frozenset[str]], None] = lambda task, cluster_id, keys: None
-
-    async def run(self, container: Manifest) -> dict[str, Any]:
-        """Return the result. Raises `AgentError`, or TimeoutError while the replay waits for a segment."""
-        task = TypeAdapter(ReplayTask).validate_json(variable(container, TASK_VARIABLE))
-        if task.result and (earlier := await stored_manifest(self._bucket, task.result)):
-            return earlier.to_result()
-        with tempfile.TemporaryDirectory() as name, self._container(container, Path(name)):
-            async with prepare.invalidating_on_failure(task, self._bucket):
-                await prepare.prepare(task, self._bucket, Path(name), Progress())
-                return await self._replay(task, Path(name))
-
-    @contextmanager
-    def _container(self, container: Manifest, folder: Path) -> Iterator[None]:
-        environment = {}
-        if settings := variable(container, IDENTITY_VARIABLE):
-            name = json.loads(settings)["secret"]
-            (folder / "identity").mkdir()
-            for key, content in secret_data(self._store.get("Secret", name) or {}).items():
-                (folder / "identity" / key).write_bytes(content)
-            environment[IDENTITY_VARIABLE] = json.dumps({"folder": str(folder / "identity"), "secret": name})
-
-        async def wait_for_next_segment() -> None:
-            raise TimeoutError
-
-        clock = SimpleNamespace(now=lambda zone: self._store.now)
-        replacements: dict[str, Any] = {
-            "datetime": clock,
-            "check_node_space": lambda *_: None,
-            "write_identity": lambda _: None,
-            "read_position": lambda path: prepare.Position(self._bucket.content_of(path.read_bytes()).revision, 0),
-            "wait_for_next_segment": wait_for_next_segment,
-        }
-        with (
-            patch.dict(os.environ, environment),
-            patch.multiple(prepare, **replacements),
-            patch.object(save, "datetime", clock),
-        ):
-            yield
-
-    async def _replay(self, task: ReplayTask, folder: Path) -> dict[str, Any]:
-        plan = prepare.read_plan(folder)
-        base = self._bucket.content_of((folder / SCRATCH_SNAPSHOT).read_bytes())
-        replayed = [record.change.events.decode() for record in read_planned_records(plan, folder)]
-        assert base.revision + len(replayed) == plan.revision
-        entries = live_puts([(0, entry) for entry in (*base.entries, *replayed)])
-        keys = frozenset(entry.removeprefix("put ") for entry in entries)
-        if task.expected:
-            expected = self._bucket.backups[task.expected]
-            assert keys == expected.keys, f"the replay of {task.base} differs from {task.expected}"
-            return {}
-        self.on_result(task, plan.base.cluster_id, keys)
-        file = self._bucket.encode_snapshot(replace(base, entries=entries, revision=plan.revision, alarms=frozenset()))
-        source = SnapshotSource(
-            member="scratch",
-            members=("scratch",),
-            etcd_version=task.etcd_version,
-            revision=plan.revision,
-            latest_revision=plan.revision,
-            compacted_revision=plan.revision,
-            keys=len(entries),
-            confirmed=True,
-            hash=None,
-            first=file,
-            total=len(file),
-            chunks=no_blocks(),
-        )
-        return await save.store_snapshot(result_task(task, plan), source, self._bucket, Progress(), plan.time)

@@ -61,7 +61,10 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a recovery window": lambda scene: any(
         "recoveryWindows" in raw.get("status", {}) for raw in scene.objects("EtcdBackupSchedule")
     ),
-    "a replayed backup": lambda scene: any(item.manifest.replayed_from for item in scene.world.bucket.history),
+    "a completed replay": lambda scene: any(
+        "revision" in raw.get("status", {}).get("source", {}).get("location", {}) and is_ready(raw)
+        for raw in scene.objects("EtcdRestore")
+    ),
     "a completed key restore": lambda scene: scene.names("EtcdKeyRestore", "Completed"),
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
     "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
@@ -257,13 +260,13 @@ class History:
     def _create_again(self, scene: Scene) -> None:
         if scene.names("EtcdBackup", "Completed") and scene.chance(0.4):
             self._note(f"restore {scene.cluster} as a new cluster")
-            self._world.user.restore_as_new_cluster(scene.new_name("restore"), choose_backup(scene))
+            self._world.user.rebuild(scene.cluster, choose_backup(scene))
             return
         spec = {**self._world.user.specs["EtcdCluster", scene.cluster], "bootstrap": {}, "paused": False}
         spec["hibernation"] = "Disabled"
         if self._world.bucket.backups and scene.chance(0.7):
-            location = choose_backup(scene).get("location", {})
-            spec["bootstrap"] = {"from": {"location": location if "name" in location else self._newest_backup()}}
+            source = choose_backup(scene)
+            spec["bootstrap"] = {"from": source if "name" in source else self._newest_backup()}
             spec["bootstrap"]["decryption"] = {"identityRef": {"name": f"{scene.cluster}-age"}}
         self._note(f"create {scene.cluster} again with {spec['bootstrap']}")
         self._world.user.create("EtcdCluster", scene.cluster, spec)

@@ -17,7 +17,6 @@ from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
-from etcd_operator.agent.store.catalog import find_latest
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges
@@ -33,7 +32,8 @@ from model.simulator.applied import live_puts
 from model.simulator.etcd import Etcd
 from model.simulator.kubernetes import RUN_BY, owner_reference
 from model.simulator.product.backup_store import ObjectStore, no_blocks
-from model.simulator.product.continuous import Replays, run_async
+from model.simulator.product.continuous import run_async
+from model.simulator.product.downloads import Downloads
 from model.simulator.product.key_restores import KeyRestores
 from model.simulator.restores import Backup
 from model.simulator.store import Store
@@ -70,9 +70,9 @@ class Jobs:
     """Runs every Job. A pod starts in one pass and finishes in the next."""
 
     def __init__(
-        self, store: Store, etcd: Etcd, bucket: ObjectStore, replays: Replays, key_restores: KeyRestores
+        self, store: Store, etcd: Etcd, bucket: ObjectStore, downloads: Downloads, key_restores: KeyRestores
     ) -> None:
-        self._replays = replays
+        self._downloads = downloads
         self._key_restores = key_restores
         self._store = store
         self._etcd = etcd
@@ -110,8 +110,8 @@ class Jobs:
         state: Manifest = {"running": {}}
         phase = "Running"
         if not self.hang:
-            with suppress(TimeoutError):  # A replay waits for a segment.
-                report = self._run_agent(container)
+            with suppress(TimeoutError):  # A selection waits for a segment.
+                report = self._run_agent(_containers(pod)[0])
                 state = {"terminated": {"exitCode": int("error" in report), "message": json.dumps(report)}}
                 phase = "Running" if "error" in report else "Succeeded"
         if (status := _pod_status(pod, phase, {container["name"]: state})) != pod.get("status"):
@@ -179,12 +179,12 @@ class Jobs:
         if "check-store" in container["command"]:
             needs_deletion = "--needs-deletion" in container["command"]
             work = check(self._bucket, environment[NAME_VARIABLE], needs_deletion=needs_deletion)
-        elif container["command"][-1] == "find-latest":
-            work = find_latest(self._bucket)
+        elif container["command"][-1] == "select":
+            work = self._downloads.select(container)
         elif "restore-keys" in container["command"]:
-            work = self._key_restores.run(environment)
-        elif "replay" in container["command"]:
-            work = self._replays.run(container)
+            work = self._key_restores.run(container)
+        elif "replay-fetch" in container["command"]:
+            work = self._downloads.test_replay(container)
         elif container["command"][-1] in ("remove", "prune"):
             work = self._remove(environment)
         else:

@@ -1,47 +1,58 @@
 """Runs the agent's real program for an EtcdKeyRestore against a simulated etcd. Simulated keys have no values."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any, BinaryIO
 from unittest.mock import patch
 
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.keyspace import restore
-from etcd_operator.agent.store.reading import restorable_manifest
-from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, GuardedWrite, KeyValue, Page
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE
+from etcd_operator.core.helper.protocol import TASK_VARIABLE
 from etcd_operator.core.keyspace.protocol import KeyRestoreTask
+from etcd_operator.core.kube.names import Manifest
 from model.simulator.etcd import Data, Process
 from model.simulator.kubernetes import Controllers
 from model.simulator.product.backup_store import ObjectStore
+from model.simulator.product.continuous import variable
+from model.simulator.product.downloads import Downloads
 
 
 class KeyRestores:
     """The pods of all EtcdKeyRestores."""
 
-    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
+    def __init__(self, kubernetes: Controllers, bucket: ObjectStore, downloads: Downloads) -> None:
         self.kubernetes = kubernetes
         self._bucket = bucket
+        self._downloads = downloads
         #: How many more transactions succeed before one fails after it was applied. None for no such fault.
         self.transactions_until_failure: int | None = None
         #: Called with the task and the member just before a key changes.
         self.on_write: Callable[[KeyRestoreTask, Process, GuardedWrite], None] = lambda task, process, write: None
 
-    async def run(self, environment: Mapping[str, str]) -> dict[str, Any]:
-        task = TypeAdapter(KeyRestoreTask).validate_json(environment[TASK_VARIABLE])
-        manifest = await restorable_manifest(self._bucket, environment[NAME_VARIABLE])
-        if refusal := restore.describe_unusable_backup(task, manifest):
-            return {"refusal": refusal}
-        backup = {key.encode(): _pair(key, 1) for key in self._bucket.backups[manifest.name].keys}
-        client = cast(EtcdClient, _Client(self, task))
-        clock = SimpleNamespace(now=lambda zone: self.kubernetes.store.now)
-        with patch.multiple(restore, datetime=clock, QUIET_SECONDS=0, SETTLE_SECONDS=0):
-            endpoint = Endpoint(address=task.address)
-            return await restore.KeyRestore(task, backup, manifest.snapshot_sha256, client, endpoint, Progress()).run()
+    async def run(self, container: Manifest) -> dict[str, Any]:
+        task = TypeAdapter(KeyRestoreTask).validate_json(variable(container, TASK_VARIABLE))
+        replacements: dict[str, Any] = {
+            "datetime": SimpleNamespace(now=lambda zone: self.kubernetes.store.now),
+            "open_store": lambda _: self._bucket,
+            "served_progress": lambda: nullcontext(Progress()),
+            "check_node_space": lambda *_, **__: None,
+            "read_tls_identity": lambda _: None,
+            "CurrentKeys": self._read_keys,
+            "EtcdClient": lambda **_: nullcontext(_Client(self, task)),
+        }
+        with (
+            self._downloads.container(container) as folder,
+            patch.multiple(restore, QUIET_SECONDS=0, SETTLE_SECONDS=0, **replacements),
+        ):
+            return await restore.main(folder)
+
+    def _read_keys(self, snapshot: BinaryIO, *_: object) -> dict[bytes, KeyValue]:
+        return {key.encode(): _pair(key, 1) for key in self._downloads.read(snapshot.read()).keys}
 
 
 class _Client:

@@ -191,9 +191,9 @@ def choose_backup(scene: Scene) -> Manifest:
     """Return a value for `spec.from`. It can name a backup that is unfinished, or belongs to the other cluster."""
     sources: list[Manifest] = [{"backupRef": {"name": name}} for name in scene.names("EtcdBackup")]
     sources += [{"scheduleRef": {"name": name}} for name in scene.names("EtcdBackupSchedule")] * 2
-    sources += [{"location": {"store": STORE, "name": name}} for name in list(scene.world.bucket.backups)[:2]]
+    sources += [{"store": STORE, "name": name} for name in list(scene.world.bucket.backups)[:2]]
     if scene.world.bucket.backups:
-        sources.append({"location": {"store": STORE, "latest": True}})
+        sources.append({"store": STORE})
     return scene.random.choice(sources or [{"backupRef": {"name": f"{scene.cluster}-typo"}}])
 
 
@@ -213,10 +213,10 @@ def _recover_point_in_time(scene: Scene) -> None:
     world, leader = scene.world, scene.world.leader(scene.cluster)
     time = world.now - timedelta(seconds=scene.random.choice([-60, 2, 15, 45, 1900]))
     revision = max((leader.data.revision if leader else 0) - scene.random.choice([0, 3, 30]), 1)
-    target = scene.random.choice([{"time": timestamp(time)}] * 3 + [{"revision": revision}, {"latest": True}])
-    sources: list[Manifest] = [{"scheduleRef": {"name": f"{scene.cluster}-auto"}}, {"location": {"store": STORE}}]
+    target = scene.random.choice([{"time": timestamp(time)}] * 3 + [{"revision": revision}, {}])
+    sources: list[Manifest] = [{"scheduleRef": {"name": f"{scene.cluster}-auto"}}, {"store": STORE}]
     source = scene.random.choice(sources)
-    world.user.restore(scene.new_name("restore"), source, recoveryTarget=target, safetySnapshot=scene.chance(0.7))
+    world.user.restore(scene.new_name("restore"), {**source, **target}, safetySnapshot=scene.chance(0.7))
 
 
 def _restore_keys(scene: Scene) -> None:
@@ -244,8 +244,8 @@ def _have_restore(scene: Scene) -> None:
 
 def _set_rollback(*, wanted: bool) -> Action:
     def act(scene: Scene) -> None:
-        in_place = [raw for raw in scene.objects("EtcdRestore") if "clusterRef" in raw["spec"]]
-        for raw in sorted(in_place, key=lambda restore: restore["metadata"]["creationTimestamp"])[-1:]:
+        restores = scene.objects("EtcdRestore")
+        for raw in sorted(restores, key=lambda restore: restore["metadata"]["creationTimestamp"])[-1:]:
             scene.world.user.edit("EtcdRestore", raw["metadata"]["name"], rollback=wanted)
 
     return act
@@ -409,7 +409,7 @@ OPERATIONS: dict[str, Operation] = {
         start=_recover_point_in_time,
         revert=_delete_unfinished("EtcdRestore"),
         is_active=lambda scene: any(
-            "recoveryTarget" in raw["spec"]
+            "backupRef" not in raw["spec"]["from"]
             and raw.get("status", {}).get("phase") not in (None, *FINISHED_RESTORE_PHASES)
             for raw in scene.objects("EtcdRestore")
         ),

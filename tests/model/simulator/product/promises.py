@@ -14,7 +14,7 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.apiserver.identity import client_secret_of
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS, ReplayTask
+from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.continuous.windows import Base, find_windows
 from etcd_operator.core.etcd.model import GuardedWrite
@@ -26,7 +26,9 @@ from model.simulator.auth import common_name
 from model.simulator.etcd import Data, Process, Volume
 from model.simulator.product.api_servers import ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
+from model.simulator.product.downloads import Selection
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
+from model.simulator.restores import Backup
 from model.simulator.tls import is_trusted
 from support.manifests import annotations, is_ready, is_terminating, secret_data
 
@@ -56,7 +58,8 @@ class Promises:
 
     def __init__(self, world: ProductWorld) -> None:
         self._world = world
-        world.replays.on_result = self._check_replay
+        world.downloads.on_selected = self._note_selection
+        world.downloads.on_downloaded = self._check_replay
         world.key_restores.on_write = self._check_restored_key
         self._ledger = world.ledger
         #: By the ID of a restored etcd cluster, the request for which its data was staged.
@@ -67,6 +70,8 @@ class Promises:
         self._inherited_keys: dict[str, frozenset[str]] = {}
         #: By the ID of an etcd cluster, the keys that the in-place restores which led to it have discarded.
         self._discarded_keys: defaultdict[int, frozenset[str]] = defaultdict(frozenset)
+        #: By backup and revision, the times for which that point was selected.
+        self._target_times: defaultdict[tuple[str, int], set[datetime]] = defaultdict(set)
         #: By tenant, the data that its API server last used.
         self._last_used: dict[str, Data] = {}
         world.observers.append(self._check_true_state)
@@ -347,10 +352,16 @@ class Promises:
             is_recent = self._world.now - start < timedelta(seconds=2 * IDLE_SEGMENT_SECONDS)
             require(2, is_recent or any(item.start <= start <= item.end for item in stored), f"{name} lacks {window}")
 
-    def _check_replay(self, task: ReplayTask, cluster_id: str, keys: Set[str]) -> None:
+    def _note_selection(self, selected: Selection) -> None:
+        if time := selected.query.target.time:
+            self._target_times[selected.backup, selected.revision].add(time)
+
+    def _check_replay(self, backup: str, result: Backup) -> None:
+        for time in self._target_times[backup, result.revision]:
+            self._check_replay_to(time, result.cluster_id, result.keys)
+
+    def _check_replay_to(self, time: datetime, cluster_id: str, keys: Set[str]) -> None:
         """A recovery to a time has the writes before it, apart from the recorder's tolerance, and no later ones."""
-        if (time := task.target.time) is None:
-            return
         written_at = {key: self._ledger.acknowledged_at[key] for key in self._ledger.written_in[cluster_id]}
         later = {key for key, at in written_at.items() if at > time and key in keys}
         require(1, not later, f"the replay to {time} has the later {_some(later)}")
@@ -406,7 +417,7 @@ class Promises:
     def _check_ready_restore(self, raw: Manifest) -> None:
         restore = EtcdRestore.model_validate(raw)
         intent = self._ledger.restores.get((restore.request_id, False))
-        if intent is not None and restore.spec.cluster_ref and not restore.spec.rollback:
+        if intent is not None and not restore.spec.rollback:
             require(2, intent.has_run, f"restore {restore.metadata.name} is Ready, but did not run")
 
     def _check_ready_key_restore(self, raw: Manifest) -> None:

@@ -276,11 +276,13 @@ class User:
     def restore(self, name: str, source: Manifest, kind: str = "EtcdRestore", **fields: Any) -> None:
         """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""
         cluster = cluster_of(name)
-        target = {} if "newCluster" in fields else {"clusterRef": {"name": cluster}}
+        self.create(kind, name, {"clusterRef": {"name": cluster}, **self._source_fields(cluster, source), **fields})
+
+    def _source_fields(self, cluster: str, source: Manifest) -> Manifest:
         stored = self._world.bucket.backups.values()
         if any(backup.manifest.recipients and backup.manifest.cluster == cluster for backup in stored):
-            fields["decryption"] = {"identityRef": {"name": cluster + IDENTITY_SUFFIX}}
-        self.create(kind, name, {**target, "from": source, **fields})
+            return {"from": source, "decryption": {"identityRef": {"name": cluster + IDENTITY_SUFFIX}}}
+        return {"from": source}
 
     def restore_keys(self, name: str, source: Manifest, prefix: str = "/app", **fields: Any) -> None:
         self.restore(name, source, "EtcdKeyRestore", keys={"prefix": prefix}, **fields)
@@ -299,19 +301,13 @@ class User:
         stored = self._world.kubernetes.backups
         (stored.files if is_import else stored.by_name)[name] = content
         reference = {"snapshot": {"path": name}} if is_import else {"name": name}
-        self.restore(name, {"location": {"store": STORE, **reference}})
+        self.restore(name, {"store": STORE, **reference})
 
-    def restore_as_new_cluster(self, name: str, source: Manifest) -> None:
-        """Let an EtcdRestore create a deleted cluster again, with its last spec."""
-        cluster = cluster_of(name)
-        last_spec = self.specs["EtcdCluster", cluster]
-        last_spec |= {"paused": False, "hibernation": "Disabled"}
-        self._create_secrets(cluster)
-        self._orphaned.discard(cluster)
-        self._ledger.deletable_volumes.discard(cluster)
-        self._ledger.chosen_backups.add(cluster)
-        spec = {field: value for field, value in last_spec.items() if field != "bootstrap"}
-        self.restore(name, source, newCluster={"name": cluster, "spec": spec})
+    def rebuild(self, cluster: str, source: Manifest) -> None:
+        """Create a deleted cluster again, with its last spec and with `source` as `spec.bootstrap.from`."""
+        spec = {**self.specs["EtcdCluster", cluster], "paused": False, "hibernation": "Disabled"}
+        if self.create("EtcdCluster", cluster, {**spec, "bootstrap": self._source_fields(cluster, source)}):
+            self._ledger.chosen_backups.add(cluster)
 
     # --- Tenants
 

@@ -19,7 +19,8 @@ from model.simulator.migration_pods import ClientWithSource, MigrationPods, Sour
 from model.simulator.operator import Operator
 from model.simulator.product.api_servers import ApiServer
 from model.simulator.product.backup_store import ObjectStore
-from model.simulator.product.continuous import Recorders, Replays
+from model.simulator.product.continuous import Recorders
+from model.simulator.product.downloads import Downloads
 from model.simulator.product.jobs import Jobs
 from model.simulator.product.key_restores import KeyRestores
 from model.simulator.product.ledger import Ledger
@@ -76,9 +77,10 @@ class ProductWorld:
         self.kubernetes = Controllers(self.store, self.etcd, self._clock)
         self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
         self.recorders = Recorders(self.kubernetes, self.bucket)
-        self.replays = Replays(self.kubernetes, self.bucket)
-        self.key_restores = KeyRestores(self.kubernetes, self.bucket)
-        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.replays, self.key_restores)
+        self.downloads = Downloads(self.store, self.bucket)
+        self.kubernetes.backups.download = self.downloads.stage
+        self.key_restores = KeyRestores(self.kubernetes, self.bucket, self.downloads)
+        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.downloads, self.key_restores)
         self.source = Source(version="3.6.16", values=["/source/0"])
         self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)
         self.kubernetes.sync_migration_pod = self.migration_pods.sync
@@ -196,6 +198,11 @@ class ProductWorld:
 
     def leader(self, cluster: str) -> Process | None:
         return next((process for process in self.members(cluster) if self.etcd.leader_of(process) is process), None)
+
+    def keys(self, cluster: str) -> frozenset[str]:
+        leader = self.leader(cluster)
+        assert leader is not None, f"{cluster} has no leader:\n{self.describe()}"
+        return leader.data.keys
 
     def claims(self, cluster: str) -> list[Manifest]:
         claims = self.store.all("PersistentVolumeClaim")
