@@ -6,6 +6,7 @@ import shutil
 import signal
 import struct
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,13 +15,14 @@ from aetcd import rpc
 from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.etcd.model import Endpoint, minor
+from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.etcd.options import minor
 from integration.continuous import Lab, continuous_lab
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, NEWEST_ETCD_VERSION, VERSIONS, etcd_program
 from integration.support import until
 from support.histories import write_buckets
 
-OPTIONS = FAST_ELECTION_OPTIONS.model_copy(update={"extra": {"max-request-bytes": 10 * 2**20}})
+OPTIONS = replace(FAST_ELECTION_OPTIONS, extra={"max-request-bytes": 10 * 2**20})
 #: Each seed is one history, which is compared at several points.
 SEEDS = (
     pytest.param(0, marks=pytest.mark.merge),
