@@ -117,7 +117,7 @@ def test_backups_without_an_etcdbackup_are_found(plugin: Plugin) -> None:
 @pytest.mark.parametrize("place", ["scheduleRef", "store"])
 async def test_each_command_of_a_refusal_works(plugin: Plugin, store: Path, tmp_path: Path, place: str) -> None:
     await save_backup(Folder(tmp_path / "backups"), "other", revision=7, cluster_id="e2", namespace=plugin.namespace)
-    refusal = plugin.try_run("restore", "a", "--latest", "--yes", *(["--store", store] if place == "store" else []))
+    refusal = plugin.try_run("restore", "a", "--latest", "--yes", *([f"--store={store}"] if place == "store" else []))
     assert refusal.returncode == 1
     commands = re.findall("`kubectl etcd (.*)`", refusal.stderr)
     sources = [json.loads(plugin.run(*shlex.split(line), "--dry-run", "-ojson"))["spec"]["from"] for line in commands]

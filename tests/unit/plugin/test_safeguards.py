@@ -10,10 +10,10 @@ from kubectl_etcd import terminal
 from kubectl_etcd.cluster import members, objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
-from kubectl_etcd.commands.backups import restore_backup, roll_back
 from kubectl_etcd.commands.maintenance import resume_cluster
+from kubectl_etcd.commands.restore import restore_data, roll_back
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.model.arguments import ChangeOptions
+from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
 from kubectl_etcd.model.backups import restore_timeout
 from support import restores
 from support.plugin import cluster, lost_quorum_status, pod
@@ -53,9 +53,7 @@ def test_resume_reports_whether_it_changed_the_cluster(
 def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "get", lambda *_: cluster({"storage": {"medium": "Memory"}}))
     with pytest.raises(CommandError, match=r"bootstrap\.from"):
-        restore_backup(
-            KUBECTL, "a", INTERACTIVE, source="b", restore_name=None, safety_snapshot=True, identity_secret=None
-        )
+        restore_data(KUBECTL, "a", INTERACTIVE, data=DataOptions(), restore_name=None, safety_snapshot=True)
 
 
 @pytest.mark.parametrize(("seconds", "timeout"), [(60, None), (1800, None), (7200, "7200s"), (10**6, "86400s")])

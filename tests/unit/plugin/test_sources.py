@@ -166,9 +166,9 @@ def test_key_is_required_only_for_encrypted_data() -> None:
     place = Place.of_schedule(schedule(encryption={"recipients": [RECIPIENT]}))
     assert choose_point_decryption(place, plain, None) is None
     assert choose_point_decryption(PLACE, encrypted, "keys") == {"identityRef": {"name": "keys"}}
-    for arguments in ((PLACE, encrypted), (place, latest_point()), (place, None)):
+    for source, point in ((PLACE, encrypted), (place, latest_point()), (place, None)):
         with pytest.raises(CommandError, match="--identity-secret"):
-            choose_point_decryption(*arguments, None)
+            choose_point_decryption(source, point, None)
 
 
 @pytest.mark.parametrize(
