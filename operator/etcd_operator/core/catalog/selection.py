@@ -155,15 +155,37 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     if len(best) > 1:
         bases = list(best.values())[-MAX_CANDIDATES:]
         names = ", ".join(f"{base.name} of {base.cluster_key} (cluster ID {base.cluster_id})" for base in bases)
-        advice = "pass --from" if query.command else "set from.name"
+        advice = _name_advice(query)
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"Several histories have recorded {target}. To choose one, also {advice} with one of the backups {names}.",
         )
     (base,) = best.values()
+    if target.time and not query.name and (originals := _find_living_ancestors(catalog, base, query.cluster)):
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            f"Only a copy of the cluster has recorded {target}.",
+            f"To use the copy, also {_name_advice(query)} with {base.name}. The original has this last point.",
+            describe_histories(catalog, query, originals),
+        )
     if target.time:
         return Point(base=base, revision=None, time=target.time)
     return _point_at(catalog, base, target.revision or 0)
+
+
+def _name_advice(query: Query) -> str:
+    return "pass --from" if query.command else "set from.name"
+
+
+def _find_living_ancestors(catalog: Catalog, base: BackupManifest, cluster: KnownCluster) -> list[Timeline]:
+    """Return the heads that the backup's data was copied from, as in a drill, unless the cluster has that data now."""
+    timelines = Timelines.of(catalog, cluster)
+    by_id = {timeline.cluster_id: timeline for timeline in timelines.all}
+    own = timelines.ancestry(by_id[cluster.cluster_id]) if cluster.cluster_id in by_id else []
+    if any(ancestor.includes(base) for ancestor in own):
+        return []
+    ancestors = [ancestor.timeline for ancestor in timelines.ancestry(by_id[base.cluster_id])[1:]]
+    return [head for head in timelines.heads() if head in ancestors and head.cluster == base.cluster_key]
 
 
 def _suitability_as_base(base: BackupManifest) -> tuple[bool, str]:
@@ -201,6 +223,12 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     if gap := _find_gap(catalog, ancestry, point, now):
         message = sentences(gap.message, "This is the nearest recoverable point.", _describe_point(point, query))
         return replace(gap, message=message)
+    if hidden := timelines.hidden_by(heads[0]):
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            "The latest history has never had a key, but an earlier one has. Choose one.",
+            describe_histories(catalog, query, [hidden, heads[0]]),
+        )
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(
@@ -232,7 +260,8 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             continue
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
-            return _point_at(catalog, bases[-1], revision)
+            regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
+            return _point_at(catalog, (regular or bases)[-1], revision)
         suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
         return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
     return None
@@ -258,7 +287,15 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
             return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, f"Cannot recover the latest revision, because {cause}.")
         if has_point:
             break
-    return _find_later_unreadable(catalog, ancestry[0].timeline.last_time, now)
+    return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)
+
+
+def _complete_until(ancestry: Sequence[Ancestor], point: Point) -> datetime | None:
+    """Return the time until which no backup can have writes that the point lacks. An empty point rules out none."""
+    if not point.base.keys and not point.needs_replay:
+        return None
+    is_start_of_child = any(item.includes(point.base) and item.revision == point.revision for item in ancestry)
+    return ancestry[0].timeline.last_time if is_start_of_child else point.time
 
 
 def _find_lost_backup(catalog: Catalog, ancestor: Ancestor, after_revision: int) -> StoredBackup | None:
@@ -272,9 +309,10 @@ def _find_lost_backup(catalog: Catalog, ancestor: Ancestor, after_revision: int)
     return None
 
 
-def _find_later_unreadable(catalog: Catalog, last_time: datetime, now: datetime) -> Failed | None:
+def _find_later_unreadable(catalog: Catalog, since: datetime | None, now: datetime) -> Failed | None:
     for backup in reversed(catalog.backups):
-        if backup.manifest is None and (time := parse_timestamp(backup.time)) >= last_time:
+        time = parse_timestamp(backup.time)
+        if backup.manifest is None and (since is None or time >= since):
             message = f"Backup {backup.name} may be the latest, but cannot be used. {backup.problem}"
             return Failed(ErrorCode.BACKUP_AMBIGUOUS, message, retryable=abs(now - time) < MANIFEST_WAIT)
     return None
@@ -289,8 +327,10 @@ def _find_held(
         for ancestor in reversed(ancestry)
         for base in _restorable(filter(ancestor.includes, catalog.bases))
         if not base.safety_snapshot or base is point.base
-        if accepted_at is None or parse_timestamp(base.started_at) >= accepted_at
     ]
+    if accepted_at:  # The comparison starts from the data that the user has accepted.
+        earlier = [index for index, base in enumerate(series) if parse_timestamp(base.started_at) <= accepted_at]
+        series = series[max(earlier, default=0) :]
     held = {contents.name for contents in compare_backups(list(map(_contents, series)), are_related=True).held}
     return [base for base in series if base.name in held]
 

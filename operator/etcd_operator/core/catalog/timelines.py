@@ -5,7 +5,8 @@ timeline that its data comes from. A timeline has *ended* if one of these is tru
 
 - Its EtcdCluster replaced it.
 - A child started, and the timeline has stored nothing since. Otherwise both lived on, as after a restore drill.
-- The user accepted other data of its EtcdCluster, and the timeline has stored nothing since.
+- The user accepted other data of its EtcdCluster, and the timeline has stored nothing since. A choice that is applied
+  again, as from Git after the next disaster, keeps the time of its first use.
 
 A timeline that has not ended is a *head*. "The latest" has a meaning only if there is one head. Revisions of different
 timelines are never compared, because the revision bump of a restore follows the clock.
@@ -18,7 +19,14 @@ from typing import Self
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import Fork, acceptances, cluster_id_entries, forks, former_cluster_ids
+from etcd_operator.core.backup.restore_history import (
+    Acceptance,
+    Fork,
+    acceptances,
+    cluster_id_entries,
+    forks,
+    former_cluster_ids,
+)
 from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
 from etcd_operator.core.continuous.segments import (
     Recording,
@@ -143,10 +151,17 @@ class Timelines:
             ancestors.append(Ancestor(timeline=parent, revision=fork.revision))
         return ancestors
 
+    def hidden_by(self, head: Timeline) -> Timeline | None:
+        """Return the last timeline with data, if the head goes back to an empty cluster that nobody has accepted."""
+        ancestors = [ancestor.timeline for ancestor in self.ancestry(head)]
+        if self._fork_of(ancestors[-1]) or any(item.has_data for item in ancestors) or self.accepted_at(head):
+            return None
+        return next((item for item in reversed(self.all) if item.has_data and item.may_belong_to(head.cluster)), None)
+
     def accepted_at(self, timeline: Timeline) -> datetime | None:
         """Return the last time at which the user accepted the data of the timeline or of an ancestor."""
         cluster_ids = {ancestor.timeline.cluster_id for ancestor in self.ancestry(timeline)}
-        choices = (choice for history in self.histories.values() for choice in acceptances(history))
+        choices = (choice for history in self.histories.values() for choice in _choices(history))
         return max((choice.time for choice in choices if choice.cluster_id in cluster_ids), default=None)
 
     def _has_ended(self, timeline: Timeline) -> bool:
@@ -164,7 +179,7 @@ class Timelines:
         if is_own or timeline.cluster != self.known.key:
             times += [fork.time for fork in forks(history) if fork.parent == timeline.cluster_id]
         if is_own:
-            times += [choice.time for choice in acceptances(history) if choice.cluster_id != timeline.cluster_id]
+            times += [choice.time for choice in _choices(history) if choice.cluster_id != timeline.cluster_id]
         return any(timeline.last_time <= time for time in times)
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
@@ -178,6 +193,20 @@ class Timelines:
 
     def _find(self, cluster_id: str) -> Timeline | None:
         return next((timeline for timeline in self.all if timeline.cluster_id == cluster_id), None)
+
+
+def _choices(history: frozenset[str]) -> list[Acceptance]:
+    """Return the acceptances. Those of restores of the same point all have the time of the first."""
+    fork_of = {fork.child: fork for fork in forks(history)}
+    first_times: dict[tuple[str, int | None], datetime] = {}
+    choices = []
+    for choice in sorted(acceptances(history), key=lambda choice: choice.time):
+        fork = fork_of.get(choice.cluster_id)
+        if fork and choice.time <= fork.time:
+            choices.append(replace(choice, time=first_times.setdefault((fork.parent, fork.revision), choice.time)))
+        else:
+            choices.append(choice)
+    return choices
 
 
 def has_recorded_writes(recording: Recording, timeline: str) -> bool:

@@ -99,6 +99,26 @@ def test_later_writes_that_cannot_be_recovered_are_not_skipped(later: Any) -> No
     assert not refusal(catalog(*PRODUCTION, later)).retryable
 
 
+def without_manifest(minute: int) -> StoredBackup:
+    return StoredBackup(name=name_at(minute), time=timestamp(at(minute)), manifest=None, problem="It has no manifest.")
+
+
+def test_lost_manifest_is_not_hidden_by_a_later_safety_snapshot() -> None:
+    stored = catalog(PRODUCTION[0], without_manifest(60), backup("a1", 70, 210, safety_snapshot=True))
+    assert candidates(stored) == [(name_at(0), 100)]
+
+
+def test_lost_manifest_of_a_parent_matters_unless_the_child_started_before_it() -> None:
+    stored = catalog(PRODUCTION[0], without_manifest(60))
+    for revision in (None, 200):
+        assert candidates(stored, query("c1", forked("a1", revision, "c1", 70, replaced="a1"))) == [(name_at(0), 100)]
+    assert point(stored, query("c1", forked("a1", 100, "c1", 70, replaced="a1"))) == (name_at(0), 100)
+
+
+def test_lost_manifest_does_not_let_an_empty_cluster_win() -> None:
+    assert candidates(catalog(without_manifest(60), backup("e1", 100, 1, keys=0))) == [(name_at(100), 1)]
+
+
 def test_backup_that_is_being_verified_is_awaited() -> None:
     running = StoredBackup(name="manual", time=timestamp(NOW), manifest=None, problem="It is still running.")
     assert refusal(catalog(*PRODUCTION, running)).retryable
@@ -133,6 +153,17 @@ def test_backups_that_a_restore_has_undone_are_not_compared(first_keys: int, sec
     assert point(catalog(*undone, restored)) == (name_at(80), 9000)
 
 
+def test_mass_deletion_after_a_choice_is_held() -> None:
+    history = forked("a1", 200, "c1", 96, replaced="a1") + accepted("c1", 95)
+    stored = catalog(*PRODUCTION, backup("c1", 100, 9000, keys=3, history=history))
+    assert candidates(stored) == [(name_at(60), 200), (name_at(100), 9000)]
+
+
+def test_choice_of_the_backup_after_a_mass_deletion_ends_the_hold() -> None:
+    history = forked("a1", 200, "c1", 96, replaced="a1") + accepted("c1", 95)
+    assert point(catalog(*WIPED, backup("c1", 100, 9000, keys=3, history=history))) == (name_at(100), 9000)
+
+
 def test_mass_deletion_is_still_held_after_a_quorum_recovery() -> None:
     recovered = backup("c1", 80, 9000, keys=3, history=forked("a1", None, "c1", 70, replaced="a1"))
     assert candidates(catalog(*WIPED, recovered)) == [(name_at(0), 100), (name_at(80), 9000)]
@@ -145,6 +176,13 @@ def test_mass_deletion_is_still_held_after_a_quorum_recovery() -> None:
 def test_empty_cluster_does_not_hide_the_data(current: str) -> None:
     stored = catalog(*PRODUCTION, backup("e1", 100, 1, keys=0), segments("e1", 2, 1, 100, 200))
     assert point(stored, query(current, schedule="s")) == (name_at(60), 300)
+
+
+def test_rollback_to_an_empty_cluster_does_not_hide_the_data() -> None:
+    history = forked("a1", 300, "c1", 110, replaced="e1") + forked("e1", None, "e2", 120, replaced="c1")
+    stored = catalog(*PRODUCTION, backup("e1", 100, 1, keys=0), backup("e2", 130, 9000, keys=0, history=history))
+    assert candidates(stored, query("e2", history)) == [(name_at(60), 300), (name_at(130), 9000)]
+    assert point(stored, query("e2", history + accepted("e2", 130))) == (name_at(130), 9000)
 
 
 def test_cluster_that_was_always_empty_can_be_restored() -> None:
@@ -183,6 +221,11 @@ def test_restore_ends_its_parent_even_with_a_lower_revision(replaced: str) -> No
 def test_child_that_has_stored_nothing_is_at_its_start(revision: int | None, expected: tuple[int, int]) -> None:
     asked = query("c1", forked("a1", revision, "c1", 95, replaced="a1"))
     assert point(catalog(*PRODUCTION), asked) == (name_at(expected[0]), expected[1])
+
+
+def test_child_starts_from_its_backup_rather_than_from_an_equal_safety_snapshot() -> None:
+    stored = catalog(PRODUCTION[0], backup("a1", 94, 100, safety_snapshot=True))
+    assert point(stored, query("c1", forked("a1", 100, "c1", 95, replaced="a1"))) == (name_at(0), 100)
 
 
 def test_rollback_returns_to_the_timeline_before_the_restore() -> None:
@@ -228,6 +271,13 @@ def test_choice_outlives_the_objects_and_covers_only_what_existed() -> None:
     chosen = backup("c1", 100, 9500, history=forked("a1", 300, "c1", 96) + accepted("c1", 95))
     assert point(catalog(*PRODUCTION, *DRILL, chosen)) == (name_at(100), 9500)
     assert len(candidates(catalog(*PRODUCTION, *DRILL, chosen, segments("d1", 9101, 9101, 70, 97)))) == 2
+
+
+def test_choice_that_is_applied_again_does_not_cover_what_followed_it() -> None:
+    first = backup("c1", 100, 9500, history=forked("a1", 300, "c1", 96) + accepted("c1", 95))
+    again = backup("c2", 200, 9900, history=forked("a1", 300, "c2", 196) + accepted("c2", 195))
+    assert candidates(catalog(*PRODUCTION, *DRILL, first, again)) == [(name_at(100), 9500), (name_at(200), 9900)]
+    assert point(catalog(*PRODUCTION, *DRILL, first, again), query("c2", accepted("c2", 200))) == (name_at(200), 9900)
 
 
 def test_restore_of_an_own_backup_is_no_choice_between_histories() -> None:
@@ -293,3 +343,12 @@ def test_time_in_two_histories_needs_a_name() -> None:
     assert refusal(stored, query(target=target)).code == ErrorCode.BACKUP_AMBIGUOUS
     assert point(stored, query(name=name_at(60), target=target)) == (name_at(60), None)
     assert point(stored, query(target=Target(time=at(80)))) == (name_at(60), None)
+
+
+def test_time_that_only_a_drill_has_recorded_needs_a_name() -> None:
+    stored = catalog(*PRODUCTION, *DRILL, segments("d1", 9101, 9200, 70, 95))
+    target = Target(time=at(91))
+    assert refusal(stored, query(target=target)).code == ErrorCode.BACKUP_AMBIGUOUS
+    assert candidates(stored, query(target=target)) == [(name_at(60), 300)]
+    assert point(stored, query(name=name_at(61), target=target)) == (name_at(61), None)
+    assert point(stored, query("d1", target=target)) == (name_at(61), None)
