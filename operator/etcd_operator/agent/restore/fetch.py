@@ -62,7 +62,7 @@ async def fetch(
     downloaded, merged = path.with_name(f".{path.name}.partial"), path.with_name(f".{path.name}.merged")
     try:
         with translate_store_errors("write", str(path)):
-            await _download(store, manifest, downloaded, progress)
+            await _download(store, manifest, downloaded, progress, target)
             result = None
             if target and target.revision > manifest.revision:
                 result = await merge_segments(store, manifest, downloaded, merged, target, progress)
@@ -73,7 +73,9 @@ async def fetch(
     return (result or manifest).to_result()
 
 
-async def _download(store: Readable, manifest: BackupManifest, path: Path, progress: Progress) -> None:
+async def _download(
+    store: Readable, manifest: BackupManifest, path: Path, progress: Progress, target: MergeTarget | None
+) -> None:
     progress.begin("Downloading", manifest.snapshot_bytes)
     try:
         with path.open("wb") as file:
@@ -82,6 +84,8 @@ async def _download(store: Readable, manifest: BackupManifest, path: Path, progr
                     await asyncio.to_thread(file.write, chunk)
     except DamagedError as error:
         message = f"Backup {manifest.name} is damaged. {error}"
+        if target:
+            message += f" To start from an earlier one, set from.name, and set from.revision to {target.revision}."
         raise AgentError(ErrorCode.BACKUP_DAMAGED, message, retryable=False) from error
 
 
