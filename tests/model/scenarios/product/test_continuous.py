@@ -59,6 +59,10 @@ def keys(world: Simulation) -> frozenset[str]:
     return frozenset(leader.data.keys)
 
 
+def revision(world: Simulation) -> int:
+    return max(process.data.revision for process in world.members("a"))
+
+
 def pass_a_moment(world: Simulation) -> tuple[Manifest, frozenset[str]]:
     """Return a target, and the keys at its time. More keys are written afterward."""
     world.run(3)
@@ -130,7 +134,7 @@ def test_disaster_loses_only_the_unrecorded_writes(world: Simulation, how: str) 
     assert world.is_ready("EtcdCluster", "a")
     assert keys(world) == expected
     assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
-    assert any("reached revision" in event for event in world.operator.events)
+    assert any("at revision" in event for event in world.operator.events)
 
 
 def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
@@ -148,15 +152,14 @@ def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
     assert keys(world) == expected
 
 
-def test_latest_point_of_a_recreated_empty_cluster_is_refused(world: Simulation) -> None:
+def test_time_before_a_cluster_was_recreated_is_recoverable(world: Simulation) -> None:
     record(world)
     target, expected = pass_a_moment(world)
     lose_cluster(world)
     world.user.apply_again("EtcdCluster", "a")
     world.settle()
     world.run(20, seconds=3)
-    assert restore(world, LATEST) == "Failed"
-    assert restore(world, target, name="a-again") == "Completed"
+    assert restore(world, target) == "Completed"
     assert keys(world) == expected
 
 
@@ -262,7 +265,7 @@ def test_nothing_expires_while_a_replay_waits_for_its_key(world: Simulation) -> 
     spec = {"clusterRef": {"name": "a"}, "from": {**FROM_SCHEDULE, **target}, "timeout": "24h"}
     world.user.create(*RESTORE, spec)
     world.wait_for_scheduled_backups(2)
-    assert "cannot replay" in world.status(*RESTORE)["message"]
+    assert "no private key was provided" in world.status(*RESTORE)["message"]
     assert "spec.decryption" in world.status(*RESTORE)["message"]
     world.user.edit(*RESTORE, decryption={"identityRef": {"name": f"a{IDENTITY_SUFFIX}"}})
     world.settle()
@@ -443,32 +446,33 @@ def test_ca_rotation_and_access_control_keep_the_recorder_and_its_window(world: 
 
 
 @pytest.mark.slow
-def test_named_base_recovers_the_latest_point_of_its_own_cluster(world: Simulation) -> None:
+def test_named_base_recovers_the_writes_that_a_restore_has_undone(world: Simulation) -> None:
     record(world)
     base = world.status(*SCHEDULE)["lastBackup"]["name"]
     target, _ = pass_a_moment(world)
     world.run(12)
-    expected = keys(world)
+    expected, end = keys(world), {"name": base, "revision": revision(world)}
     restore(world, target)
     wait_until_recording(world)
-    assert restore(world, LATEST, {"backupRef": {"name": base}}, name="a-again") == "Completed"
+    assert restore(world, end, name="a-again") == "Completed"
     assert keys(world) == expected
 
 
 @pytest.mark.parametrize("cluster", [{"is_empty": True}], indirect=True)
 @pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
 @pytest.mark.sampled(every=2)
-def test_latest_point_is_refused_if_only_segments_have_the_lost_data(world: Simulation, source: Manifest) -> None:
+def test_latest_point_has_the_lost_data_that_only_segments_have(world: Simulation, source: Manifest) -> None:
     record(world)
     world.user.fill("a", 100)
     world.run(4, seconds=3)
+    expected = keys(world)
     lose_cluster(world)
     assert [backup.manifest.keys for backup in world.bucket.backups.values()] == [0]
     world.user.apply_again("EtcdCluster", "a")
     world.settle()
     world.run(20, seconds=3)
-    assert restore(world, LATEST, source) == "Failed"
-    assert "from.backupRef" in world.status(*RESTORE)["message"]
+    assert restore(world, LATEST, source) == "Completed"
+    assert keys(world) == expected
 
 
 @pytest.mark.parametrize("cluster", [{"is_empty": True}], indirect=True)
@@ -536,8 +540,8 @@ def test_damaged_base_names_the_way_to_an_earlier_one(world: Simulation) -> None
     target, expected = pass_a_moment(world)
     world.bucket.damage(world.bucket.backups[world.status(*SCHEDULE)["lastBackup"]["name"]].manifest.data_name)
     assert restore(world, target) == "Failed"
-    assert "from.backupRef" in world.status(*RESTORE)["message"]
-    assert restore(world, target, {"backupRef": {"name": first}}, name="a-again") == "Completed"
+    assert "set from.name" in world.status(*RESTORE)["message"]
+    assert restore(world, {**target, "name": first}, name="a-again") == "Completed"
     assert keys(world) == expected
 
 
@@ -616,18 +620,12 @@ def test_wipe_before_any_backup_has_data_keeps_the_segments(world: Simulation) -
 
 @pytest.mark.parametrize("source", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
 @pytest.mark.sampled(every=2)
-def test_latest_point_is_refused_after_a_restore_that_was_not_recorded(world: Simulation, source: Manifest) -> None:
+def test_latest_point_does_not_undo_a_restore_that_was_not_recorded(world: Simulation, source: Manifest) -> None:
     record(world)
-    base = world.status(*SCHEDULE)["lastBackup"]["name"]
-    target, _ = pass_a_moment(world)
+    target, expected = pass_a_moment(world)
     world.run(12)
-    abandoned = keys(world)
     world.user.edit(*SCHEDULE, suspend=True)
     assert restore(world, target) == "Completed"
     world.user.fill("a", 5)
-    expected = keys(world)
-    assert restore(world, LATEST, source, name="a-again") == "Failed"
+    assert restore(world, LATEST, source, name="a-again") == "Completed"
     assert keys(world) == expected
-    assert "from.backupRef" in world.status("EtcdRestore", "a-again")["message"]
-    assert restore(world, LATEST, {"backupRef": {"name": base}}, name="a-named") == "Completed"
-    assert keys(world) == abandoned

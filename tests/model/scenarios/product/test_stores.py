@@ -160,10 +160,9 @@ def test_backup_of_a_recreated_empty_cluster_is_not_selected(world: Simulation) 
     world.settle()
     back_up(world, "a-empty")
     world.user.restore("a-back", LATEST)
-    world.run(8)
+    world.settle()
     status = world.status("EtcdRestore", "a-back")
-    assert (status["phase"], store_objects(world)) == ("Failed", [])
-    assert "a-real" in status["message"]
+    assert (status["phase"], status["backup"], store_objects(world)) == ("Completed", "a-real", [])
 
 
 def test_search_names_the_store_error_and_expires(world: Simulation) -> None:
