@@ -17,6 +17,7 @@ import pytest
 from aetcd import rpc
 
 from devtools.s3_server import S3Server
+from etcd_operator.agent.backup import source
 from etcd_operator.agent.backup.source import compacted_revision, read_key_ages
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import StoreError
@@ -196,7 +197,7 @@ async def test_backup_records_the_ages_of_the_keys_without_a_lease(tmp_path: Pat
 
         done = (await harness.save(f"ages-{version}")).done
 
-    assert done["key_ages"] == {"keys": 249, "oldest_revisions": [3, 7, 19, 67], "sampled": False}
+    assert done["key_ages"] == {"keys": 249, "oldest_revisions": [3, 7, 19, 67], "sampled": False, "total": None}
 
 
 async def test_key_ages_of_a_large_cluster_are_sampled_in_small_pages(tmp_path: Path) -> None:
@@ -228,6 +229,7 @@ async def test_key_ages_of_a_large_cluster_are_sampled_in_small_pages(tmp_path: 
     assert (ages.keys, ages.sampled) == (len(read), True)
     assert ages.max_keys_from(101) is None, "the sample has 64 of the oldest keys"
     assert ages.max_keys_from(1) == 0
+    assert ages.total == 6100
 
 
 async def test_keys_with_a_lease_do_not_crowd_the_others_out_of_the_key_ages(tmp_path: Path) -> None:
@@ -247,6 +249,27 @@ async def test_keys_with_a_lease_do_not_crowd_the_others_out_of_the_key_ages(tmp
 
     assert ages is not None
     assert (ages.keys, ages.sampled) == (300, False)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_sample_comes_with_the_number_of_all_keys_without_a_lease(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str
+) -> None:
+    monkeypatch.setattr(source, "SAMPLE_KEYS", 50)
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(1)
+        endpoint = etcd.endpoint(await etcd.leader())
+        for lease_id in range(1, 21):
+            lease = rpc.LeaseGrantRequest(ID=lease_id, TTL=600)
+            await etcd.client._call(endpoint, "Lease", "LeaseGrant", lease, rpc.LeaseGrantResponse, 5.0)
+        for lease_id in range(21):
+            puts = (rpc.PutRequest(key=b"/%d/%d" % (number, lease_id), lease=lease_id) for number in range(100))
+            await asyncio.gather(*(etcd.client._call(endpoint, "KV", "Put", put, rpc.PutResponse, 20) for put in puts))
+
+        ages = await read_key_ages(etcd.client, endpoint, snapshot_keys=2100)
+
+    assert ages is not None
+    assert (ages.sampled, ages.total) == (True, 100)
 
 
 async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: BackupHarness) -> None:

@@ -35,6 +35,10 @@ KEYS_PER_PAGE = 16
 #: The key ages are a sample if there are more keys without a lease. Reading all would double the cost of a backup.
 SAMPLE_KEYS = 4096
 LIST_TIMEOUT_SECONDS = 120.0
+LEASES_TIMEOUT_SECONDS = 30.0
+LEASES_PER_BATCH = 8
+#: The keys cannot be counted at one revision. The result is void if their number changed by this fraction meanwhile.
+MAX_COUNT_ERROR = 0.05
 #: The limits for an empty database.
 COUNT_TIMEOUT_SECONDS, HASH_TIMEOUT_SECONDS = 10.0, 120.0
 
@@ -110,10 +114,29 @@ async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys
                 pages = read_pages(
                     client, endpoint, b"\0", b"\0", revision=0, max_keys=KEYS_PER_PAGE, serializable=True
                 )
-            return await _sample_key_ages(pages)
+            ages = await _sample_key_ages(pages)
     except (EtcdError, TimeoutError) as error:
         print(f"Cannot read the ages of the keys: {error!r}", flush=True)
         return None
+    return replace(ages, total=await count_permanent_keys(client, endpoint)) if ages.sampled else ages
+
+
+async def count_permanent_keys(client: EtcdClient, endpoint: Endpoint) -> int | None:
+    """Return the number of keys without a lease, or None if it is unknown. This needs a leader, but reads no value."""
+    leased = 0
+    try:
+        async with asyncio.timeout(LEASES_TIMEOUT_SECONDS):
+            before, _ = await client.count(endpoint, serializable=True)
+            lease_ids = await client.lease_ids(endpoint)
+            for start in range(0, len(lease_ids), LEASES_PER_BATCH):
+                batch = lease_ids[start : start + LEASES_PER_BATCH]
+                leased += sum(await asyncio.gather(*(client.count_lease_keys(endpoint, lease) for lease in batch)))
+            after, _ = await client.count(endpoint, serializable=True)
+    except (EtcdError, TimeoutError) as error:
+        print(f"Cannot count the keys that have a lease: {error!r}", flush=True)
+        return None
+    permanent = min(before, after) - leased
+    return permanent if abs(after - before) < MAX_COUNT_ERROR * permanent else None
 
 
 async def _sample_key_ages(pages: AsyncIterator[Page]) -> KeyAges:

@@ -304,6 +304,12 @@ class EtcdClient:
         response = await self._call(endpoint, "Lease", "LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse, timeout)
         return LeaseTime(granted_seconds=response.grantedTTL, remaining_seconds=response.TTL)
 
+    async def count_lease_keys(self, endpoint: Endpoint, lease_id: int, *, timeout: float = 10.0) -> int:
+        """Return how many keys are attached to a lease, as the leader sees it. An unknown lease has none."""
+        request = rpc.LeaseTimeToLiveRequest(ID=lease_id, keys=True)
+        content = await self._exchange((endpoint, limits.MAX_DATA_BYTES), "Lease", "LeaseTimeToLive", request, timeout)
+        return len(limits.parse_response(rpc.LeaseTimeToLiveResponse, content).keys)
+
     async def renew_lease(self, endpoint: Endpoint, lease_id: int, *, timeout: float = 2.0) -> None:
         """Renew a lease if it exists. For an expired lease, etcd responds only after it has revoked the lease."""
         # The method is a stream. With one message in each direction, it is the same as a unary call on the wire.

@@ -18,11 +18,15 @@ RANKS: Final = (1, 4, 16, 64)
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KeyAges:
-    """The number of keys without a lease, and the create revision at each of the `RANKS` that they reach."""
+    """The number of keys without a lease, and the create revision at each of the `RANKS` that they reach.
+
+    For a sample, `total` is the number of all keys without a lease, or None if they could not be counted.
+    """
 
     keys: int
     oldest_revisions: tuple[int, ...]
     sampled: bool = False
+    total: int | None = None
 
     @classmethod
     def of(cls, create_revisions: Collection[int], *, sampled: bool = False) -> Self:

@@ -114,8 +114,9 @@ class BackupManifest:
             values["history"] = tuple(map(str, data.get("history", ())))
             if ages := data.get("key_ages"):
                 revisions = tuple(map(int, ages["oldest_revisions"]))
+                total = None if ages.get("total") is None else int(ages["total"])
                 values["key_ages"] = KeyAges(
-                    keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"])
+                    keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"]), total=total
                 )
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)

@@ -1,9 +1,9 @@
 """Decides whether the latest backup of an EtcdCluster can stand in for the earlier ones.
 
 It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or if most
-keys were deleted or replaced in between. A backup without key ages cannot rule that out. The earlier backups are then
-*held*: retention pauses, and no restore picks a backup by default. The user ends this by accepting a later backup,
-which the comparison then starts from.
+keys without a lease were deleted or replaced in between. A backup without key ages cannot rule that out. The earlier
+backups are then *held*: retention pauses, and no restore picks a backup by default. The user ends this by accepting a
+later backup, which the comparison then starts from.
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,8 +18,7 @@ COLLAPSE_FRACTION = 0.5
 TURNOVER_FRACTION = 0.9
 #: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
 HOLD_EXPLANATION = (
-    "The data is unrelated, the key count fell by half, most keys without a lease were deleted or replaced, or the "
-    "latest backup has no key ages."
+    "The data is unrelated, most keys without a lease were deleted or replaced, or the latest backup has no key ages."
 )
 
 
@@ -57,9 +56,25 @@ class Contents:
         restored = restored_revision(later_history, self.cluster_id)
         return restored is not None and self.revision is not None and restored < self.revision
 
+    @property
+    def permanent_keys(self) -> int | None:
+        """The number of keys without a lease, or None if it is unknown."""
+        if self.key_ages is None:
+            return None
+        return self.key_ages.total if self.key_ages.sampled else self.key_ages.keys
+
+    @property
+    def max_permanent_keys(self) -> int | None:
+        """The number of keys without a lease, or else that of all keys."""
+        return self.keys if self.permanent_keys is None else self.permanent_keys
+
     def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
-        """Return whether this backup is known to have less than `fraction` of the other's keys."""
-        return self.keys is not None and other.keys is not None and self.keys < fraction * other.keys
+        """Return whether this backup is known to have less than `fraction` of the other's keys.
+
+        Keys with a lease are meant to disappear. They count only if the other backup cannot tell them from the rest.
+        """
+        own = self.keys if other.permanent_keys is None else self.max_permanent_keys
+        return own is not None and other.max_permanent_keys is not None and own < fraction * other.max_permanent_keys
 
     def has_lost_recorded_keys(self, earlier: "Contents") -> bool:
         """Return whether both backups are empty, although the segments between them have keys."""
@@ -165,11 +180,11 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     latest = series[-1]
     held, smallest_later, smallest_since_restore = [], latest, latest
     for backup in reversed(series):
-        is_unrelated = backup.cluster_id not in related_ids and backup.keys != 0
+        is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
         is_still_collapsed = has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)
         is_replaced = backup.cluster_id in related_ids and latest.has_replaced_keys(backup)
-        may_be_replaced = latest.key_ages is None and backup is not latest and backup.keys != 0
+        may_be_replaced = latest.key_ages is None and backup is not latest and backup.max_permanent_keys != 0
         is_only_recorded = smallest_since_restore.has_lost_recorded_keys(backup)
         if is_unrelated or is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded:
             held.append(backup)
@@ -205,4 +220,4 @@ def _best_by_cluster_id(held: Sequence[Contents], deficient: frozenset[str]) -> 
 
 
 def _key_count(backup: Contents) -> int:
-    return backup.keys or 0
+    return backup.max_permanent_keys or 0
