@@ -554,7 +554,8 @@ spec:
                       rule: has(self.keepLast) || has(self.maxAge)
                   properties:
                     keepLast:
-                      description: Number of most recent successful backups to retain.
+                      description: Number of most recent successful backups to retain. The extra bases of spec.continuous
+                        do not count.
                       type: integer
                       minimum: 1
                       maximum: 10000
@@ -684,14 +685,16 @@ spec:
                   format: date-time
                   maxLength: 64
                 lastBackup:
-                  description: Most recent backup that completed and passed verification.
+                  description: Most recent backup of the schedule that completed, passed verification, and is not
+                    known to be missing.
                   type: object
                   required:
                     - name
                     - time
                   properties:
                     name:
-                      description: Name of the EtcdBackup.
+                      description: Name of the backup. For a history that has no usable backup, the name of the
+                        folder of segments.
                       type: string
                       maxLength: 512
                     time:
@@ -714,21 +717,22 @@ spec:
                       type: string
                       maxLength: 512
                 heldBackups:
-                  description: Earlier backups whose data lastBackup may lack, for example because most keys were
-                    deleted. The best one or two are listed for each etcd cluster ID. While this is set, no backup
-                    expires, and restores by scheduleRef fail.
+                  description: Backups whose data the cluster may lack, because most keys were deleted, or because
+                    they belong to another history in the store. They need not have an EtcdBackup. The best one
+                    or two are listed for each etcd cluster ID. While this is set, no backup expires.
                   type: array
                   maxItems: 8
                   x-kubernetes-list-type: atomic
                   items:
-                    description: A backup of the schedule.
+                    description: A backup of the schedule's EtcdCluster.
                     type: object
                     required:
                       - name
                       - time
                     properties:
                       name:
-                        description: Name of the EtcdBackup.
+                        description: Name of the backup. For a history that has no usable backup, the name of the
+                          folder of segments.
                         type: string
                         maxLength: 512
                       time:
@@ -800,6 +804,103 @@ spec:
                   description: Digest of the store settings that have passed a test of writing, reading and deleting.
                   type: string
                   maxLength: 512
+                catalog:
+                  description: What that test found in the store. Omitted once a later backup has listed the store.
+                  type: object
+                  required:
+                    - time
+                  properties:
+                    time:
+                      description: Time when the operator received the summary.
+                      type: string
+                      format: date-time
+                      maxLength: 64
+                    histories:
+                      description: The histories that have data and that nothing has superseded, oldest first. Normally
+                        there is one.
+                      type: array
+                      maxItems: 8
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: The last point that can be restored from a history or a backup.
+                        type: object
+                        required:
+                          - clusterID
+                          - lastTime
+                          - time
+                        properties:
+                          clusterID:
+                            description: etcd's cluster ID in hexadecimal.
+                            type: string
+                            maxLength: 512
+                          lastTime:
+                            description: Last time at which the history is known to have existed.
+                            type: string
+                            format: date-time
+                            maxLength: 64
+                          time:
+                            description: Time of the point.
+                            type: string
+                            format: date-time
+                            maxLength: 64
+                          backup:
+                            description: Name of the stored backup to start from. Omitted if the history has no
+                              usable backup.
+                            type: string
+                            maxLength: 512
+                          revision:
+                            description: Revision of the point.
+                            type: integer
+                          keys:
+                            description: Number of keys in the backup.
+                            type: integer
+                          needsReplay:
+                            description: Whether the point includes writes that were recorded after the backup.
+                            type: boolean
+                    omittedHistories:
+                      description: Number of earlier histories that are not listed.
+                      type: integer
+                    heldBackups:
+                      description: Backups whose data the latest point of the only history may lack.
+                      type: array
+                      maxItems: 8
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: The last point that can be restored from a history or a backup.
+                        type: object
+                        required:
+                          - clusterID
+                          - lastTime
+                          - time
+                        properties:
+                          clusterID:
+                            description: etcd's cluster ID in hexadecimal.
+                            type: string
+                            maxLength: 512
+                          lastTime:
+                            description: Last time at which the history is known to have existed.
+                            type: string
+                            format: date-time
+                            maxLength: 64
+                          time:
+                            description: Time of the point.
+                            type: string
+                            format: date-time
+                            maxLength: 64
+                          backup:
+                            description: Name of the stored backup to start from. Omitted if the history has no
+                              usable backup.
+                            type: string
+                            maxLength: 512
+                          revision:
+                            description: Revision of the point.
+                            type: integer
+                          keys:
+                            description: Number of keys in the backup.
+                            type: integer
+                          needsReplay:
+                            description: Whether the point includes writes that were recorded after the backup.
+                            type: boolean
                 sizeTrend:
                   description: Recent change in snapshot size, such as +12% in 7d.
                   type: string

@@ -1313,6 +1313,104 @@ spec:
           status:
             description: Observed state of the backup.
             properties:
+              catalog:
+                description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if
+                  it could not be listed.
+                properties:
+                  heldBackups:
+                    description: Backups whose data the latest point of the only history may lack.
+                    items:
+                      description: The last point that can be restored from a history or a backup.
+                      properties:
+                        backup:
+                          description: Name of the stored backup to start from. Omitted if the history has no usable
+                            backup.
+                          maxLength: 512
+                          type: string
+                        clusterID:
+                          description: etcd's cluster ID in hexadecimal.
+                          maxLength: 512
+                          type: string
+                        keys:
+                          description: Number of keys in the backup.
+                          type: integer
+                        lastTime:
+                          description: Last time at which the history is known to have existed.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                        needsReplay:
+                          description: Whether the point includes writes that were recorded after the backup.
+                          type: boolean
+                        revision:
+                          description: Revision of the point.
+                          type: integer
+                        time:
+                          description: Time of the point.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                      required:
+                      - clusterID
+                      - lastTime
+                      - time
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  histories:
+                    description: The histories that have data and that nothing has superseded, oldest first. Normally
+                      there is one.
+                    items:
+                      description: The last point that can be restored from a history or a backup.
+                      properties:
+                        backup:
+                          description: Name of the stored backup to start from. Omitted if the history has no usable
+                            backup.
+                          maxLength: 512
+                          type: string
+                        clusterID:
+                          description: etcd's cluster ID in hexadecimal.
+                          maxLength: 512
+                          type: string
+                        keys:
+                          description: Number of keys in the backup.
+                          type: integer
+                        lastTime:
+                          description: Last time at which the history is known to have existed.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                        needsReplay:
+                          description: Whether the point includes writes that were recorded after the backup.
+                          type: boolean
+                        revision:
+                          description: Revision of the point.
+                          type: integer
+                        time:
+                          description: Time of the point.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                      required:
+                      - clusterID
+                      - lastTime
+                      - time
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  omittedHistories:
+                    description: Number of earlier histories that are not listed.
+                    type: integer
+                  time:
+                    description: Time when the operator received the summary.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - time
+                type: object
               clusterID:
                 description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                 maxLength: 512
@@ -1386,7 +1484,7 @@ spec:
                   if unknown.
                 properties:
                   keys:
-                    description: Number of keys that have no lease.
+                    description: Number of keys that have no lease, or of those in the sample.
                     type: integer
                   oldestRevisions:
                     description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
@@ -1399,6 +1497,10 @@ spec:
                     description: Whether the other fields describe a sample, because more than 4,096 keys had no
                       lease.
                     type: boolean
+                  total:
+                    description: For a sample, the number of all keys that have no lease. Omitted if they could
+                      not be counted.
+                    type: integer
                 type: object
               keys:
                 description: Number of keys at status.revision.
@@ -1422,7 +1524,7 @@ spec:
                 type: integer
               phase:
                 description: Phase of the backup. Only a Completed backup can be restored. It changes to Failed
-                  if a restore finds that the stored data is damaged. Failed is final.
+                  if the stored data turns out to be damaged or missing. Failed is final, unless missing files return.
                 enum:
                 - Pending
                 - Running
@@ -1757,7 +1859,8 @@ spec:
                   is set. If omitted, all backups are retained.
                 properties:
                   keepLast:
-                    description: Number of most recent successful backups to retain.
+                    description: Number of most recent successful backups to retain. The extra bases of spec.continuous
+                      do not count.
                     maximum: 10000
                     minimum: 1
                     type: integer
@@ -2155,6 +2258,103 @@ spec:
           status:
             description: Observed state of the backup schedule.
             properties:
+              catalog:
+                description: What that test found in the store. Omitted once a later backup has listed the store.
+                properties:
+                  heldBackups:
+                    description: Backups whose data the latest point of the only history may lack.
+                    items:
+                      description: The last point that can be restored from a history or a backup.
+                      properties:
+                        backup:
+                          description: Name of the stored backup to start from. Omitted if the history has no usable
+                            backup.
+                          maxLength: 512
+                          type: string
+                        clusterID:
+                          description: etcd's cluster ID in hexadecimal.
+                          maxLength: 512
+                          type: string
+                        keys:
+                          description: Number of keys in the backup.
+                          type: integer
+                        lastTime:
+                          description: Last time at which the history is known to have existed.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                        needsReplay:
+                          description: Whether the point includes writes that were recorded after the backup.
+                          type: boolean
+                        revision:
+                          description: Revision of the point.
+                          type: integer
+                        time:
+                          description: Time of the point.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                      required:
+                      - clusterID
+                      - lastTime
+                      - time
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  histories:
+                    description: The histories that have data and that nothing has superseded, oldest first. Normally
+                      there is one.
+                    items:
+                      description: The last point that can be restored from a history or a backup.
+                      properties:
+                        backup:
+                          description: Name of the stored backup to start from. Omitted if the history has no usable
+                            backup.
+                          maxLength: 512
+                          type: string
+                        clusterID:
+                          description: etcd's cluster ID in hexadecimal.
+                          maxLength: 512
+                          type: string
+                        keys:
+                          description: Number of keys in the backup.
+                          type: integer
+                        lastTime:
+                          description: Last time at which the history is known to have existed.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                        needsReplay:
+                          description: Whether the point includes writes that were recorded after the backup.
+                          type: boolean
+                        revision:
+                          description: Revision of the point.
+                          type: integer
+                        time:
+                          description: Time of the point.
+                          format: date-time
+                          maxLength: 64
+                          type: string
+                      required:
+                      - clusterID
+                      - lastTime
+                      - time
+                      type: object
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  omittedHistories:
+                    description: Number of earlier histories that are not listed.
+                    type: integer
+                  time:
+                    description: Time when the operator received the summary.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                required:
+                - time
+                type: object
               checkedStore:
                 description: Digest of the store settings that have passed a test of writing, reading and deleting.
                 maxLength: 512
@@ -2206,11 +2406,11 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               heldBackups:
-                description: Earlier backups whose data lastBackup may lack, for example because most keys were
-                  deleted. The best one or two are listed for each etcd cluster ID. While this is set, no backup
-                  expires, and restores by scheduleRef fail.
+                description: Backups whose data the cluster may lack, because most keys were deleted, or because
+                  they belong to another history in the store. They need not have an EtcdBackup. The best one or
+                  two are listed for each etcd cluster ID. While this is set, no backup expires.
                 items:
-                  description: A backup of the schedule.
+                  description: A backup of the schedule's EtcdCluster.
                   properties:
                     clusterID:
                       description: etcd's cluster ID in hexadecimal.
@@ -2220,7 +2420,8 @@ spec:
                       description: Number of keys in the snapshot.
                       type: integer
                     name:
-                      description: Name of the EtcdBackup.
+                      description: Name of the backup. For a history that has no usable backup, the name of the
+                        folder of segments.
                       maxLength: 512
                       type: string
                     size:
@@ -2243,7 +2444,8 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               lastBackup:
-                description: Most recent backup that completed and passed verification.
+                description: Most recent backup of the schedule that completed, passed verification, and is not
+                  known to be missing.
                 properties:
                   clusterID:
                     description: etcd's cluster ID in hexadecimal.
@@ -2253,7 +2455,8 @@ spec:
                     description: Number of keys in the snapshot.
                     type: integer
                   name:
-                    description: Name of the EtcdBackup.
+                    description: Name of the backup. For a history that has no usable backup, the name of the folder
+                      of segments.
                     maxLength: 512
                     type: string
                   size:

@@ -44,6 +44,8 @@ def _build_parser() -> argparse.ArgumentParser:
     listing.add_argument("--verify", action="store_true", help="Download each file, and verify its checksums.")
     check = add("check-store", "backup.check:main", "Write, read and delete a small file in a store.")
     check.add_argument("--needs-deletion", action="store_true", help="Fail if the store refuses the deletion.")
+    check.add_argument("--schedule", default="", help="Also report the histories that concern this schedule.")
+    check.add_argument("--cluster", default="", metavar="NAMESPACE/NAME", help="The schedule's EtcdCluster.")
 
     receive = add("receive", "restore.receive:main", "Store a file that is sent to standard input.")
     receive.add_argument("path", type=Path, help="Destination of the file.")

@@ -16,6 +16,7 @@ from etcd_operator.api.base import (
     Rule,
     Time,
 )
+from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cel import immutable
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
@@ -83,19 +84,21 @@ class KeyAgesStatus(ApiModel):
     """Ages of the keys that have no lease."""
 
     keys: int = 0
-    """Number of keys that have no lease."""
+    """Number of keys that have no lease, or of those in the sample."""
     oldest_revisions: Annotated[tuple[int, ...], Truncated(4), Field(json_schema_extra=ATOMIC)] = ()
     """Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest."""
     sampled: bool = False
     """Whether the other fields describe a sample, because more than 4,096 keys had no lease."""
+    total: int | None = None
+    """For a sample, the number of all keys that have no lease. Omitted if they could not be counted."""
 
 
 class EtcdBackupStatus(ResourceStatus):
     """Observed state of the backup."""
 
     phase: Literal["Pending", "Running", "Completed", "Failed"] | None = None
-    """Phase of the backup. Only a Completed backup can be restored. It changes to Failed if a restore finds that the
-    stored data is damaged. Failed is final.
+    """Phase of the backup. Only a Completed backup can be restored. It changes to Failed if the stored data turns out
+    to be damaged or missing. Failed is final, unless missing files return.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
@@ -140,6 +143,8 @@ class EtcdBackupStatus(ResourceStatus):
     """Time when the snapshot started."""
     completed_at: Time | None = None
     """Time when the backup completed."""
+    catalog: CatalogSummary | None = None
+    """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
     conditions: Conditions = ()
     """Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete, and the message gives
     the cause and says what was retained. Ready: it is Complete, this object took the snapshot, and status.warning

@@ -16,6 +16,7 @@ from etcd_operator.api.base import (
     Rule,
     Time,
 )
+from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.continuous import Continuous, RecoveryWindow, ReplayTest
@@ -48,7 +49,7 @@ class Retention(ApiModel):
     )
 
     keep_last: Annotated[int, Field(ge=1, le=10000)] | None = None
-    """Number of most recent successful backups to retain."""
+    """Number of most recent successful backups to retain. The extra bases of spec.continuous do not count."""
     max_age: _ScheduleDuration | None = None
     """How long to retain backups, such as 336h for two weeks, measured back from the latest successful backup.
     Periods in which scheduled backups failed or were missed do not count, so nothing expires during an outage.
@@ -127,10 +128,10 @@ class EtcdBackupScheduleSpec(ApiModel):
 
 
 class BackupSummary(ApiModel):
-    """A backup of the schedule."""
+    """A backup of the schedule's EtcdCluster."""
 
     name: ShortText
-    """Name of the EtcdBackup."""
+    """Name of the backup. For a history that has no usable backup, the name of the folder of segments."""
     time: Time
     """Time when the backup was taken."""
     size: Quantity | None = None
@@ -156,10 +157,11 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     next_schedule_time: Time | None = None
     """Scheduled time of the next backup."""
     last_backup: BackupSummary | None = None
-    """Most recent backup that completed and passed verification."""
+    """Most recent backup of the schedule that completed, passed verification, and is not known to be missing."""
     held_backups: Annotated[tuple[BackupSummary, ...], Truncated(8), Field(json_schema_extra=ATOMIC)] | None = None
-    """Earlier backups whose data lastBackup may lack, for example because most keys were deleted. The best one or two
-    are listed for each etcd cluster ID. While this is set, no backup expires, and restores by scheduleRef fail.
+    """Backups whose data the cluster may lack, because most keys were deleted, or because they belong to another
+    history in the store. They need not have an EtcdBackup. The best one or two are listed for each etcd cluster ID.
+    While this is set, no backup expires.
     """
     recovery_windows: (
         Annotated[tuple[RecoveryWindow, ...], Truncated(MAX_RECOVERY_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
@@ -169,6 +171,8 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """Result of the latest test of the recorded revisions. See spec.verify."""
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
+    catalog: CatalogSummary | None = None
+    """What that test found in the store. Omitted once a later backup has listed the store."""
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
     conditions: Conditions = ()

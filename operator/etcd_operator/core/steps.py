@@ -74,6 +74,19 @@ class ApplyPolicy(Apply):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SetStatus(Step):
+    """Replace the status of an object other than the reconciled one, if it still exists."""
+
+    manifest: Manifest = field(repr=False)
+    status: Manifest
+    #: Emitted for that object.
+    own_event: Event
+
+    def action(self) -> str:
+        return f"update the status of {describe_object(self.manifest)}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class ObjectStep(Step):
     """A write to an existing object."""
 

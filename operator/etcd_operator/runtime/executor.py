@@ -5,6 +5,7 @@ is a `Problem` for the user. The clients refuse every write once this process ma
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from textwrap import shorten
 from typing import ClassVar, Self
@@ -17,10 +18,11 @@ from etcd_operator.clients.kube.resources import BY_KIND, LIMITRANGES
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.pod import with_pull_secrets
+from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.rejections import FailedWrites, Write, write_of
-from etcd_operator.core.steps import Apply, ApplyPolicy, Create, Delete, Patch, Step, describe_object
+from etcd_operator.core.steps import Apply, ApplyPolicy, Create, Delete, Patch, SetStatus, Step, describe_object
 from etcd_operator.runtime.controller import Context, Memory, RejectedError
 
 log = structlog.get_logger(__name__)
@@ -132,6 +134,8 @@ class Executor:
                 await self.kube.apply(step.manifest)
             case Patch():
                 await self._patch(step)
+            case SetStatus():
+                await self._set_status(step)
             case Delete():
                 await self._delete(step)
             case _:
@@ -164,6 +168,11 @@ class Executor:
         except NotFound:
             if not step.may_be_gone:
                 raise
+
+    async def _set_status(self, step: SetStatus) -> None:
+        with suppress(NotFound):
+            await self.kube.apply_status(status_manifest(step.manifest, step.status))
+            self.context.events.emit(step.manifest, step.own_event.type, step.own_event.reason, step.own_event.message)
 
     async def _delete(self, step: Delete) -> None:
         try:

@@ -86,7 +86,7 @@ BACKUP_TOO_OLD = Gauge(
 )
 RETENTION_PAUSED = Gauge(
     "backup_retention_paused",
-    "1 if the schedule's latest backup may lack the data of earlier ones, so that none expires, otherwise 0.",
+    "1 if the cluster may lack the data of earlier backups or of another history, so that none expires, otherwise 0.",
     BACKUP_TOO_OLD.labels,
 )
 RECORDER_LAG = Gauge(

@@ -180,9 +180,9 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The latest etcd backup may lack the data of earlier ones.
+      summary: An etcd cluster may lack data that its backup store has.
       description: >-
-        Most keys were deleted, or the data was replaced. No backup of EtcdBackupSchedule {{ $labels.schedule }} expires.
+        Most keys were deleted, or the store has another history. No backup of EtcdBackupSchedule {{ $labels.schedule }} expires.
         Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
 
   # The metric is absent during a hibernation. The threshold allows for the longest interval, which is 5 minutes.

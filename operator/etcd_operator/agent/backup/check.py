@@ -1,12 +1,16 @@
-"""Test that backups can be written to a store, read from it and deleted."""
+"""Test that backups can be written to a store, read from it and deleted, and report what it already has."""
 
 import os
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from typing import Any
 
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ChecksumRejectedError, ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.survey import Survey
+from etcd_operator.core.catalog.summary import summarize
+from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
 _CONTENT = b"An EtcdBackupSchedule wrote this file to test its store. You can delete it.\n"
@@ -34,6 +38,14 @@ async def _content() -> AsyncIterator[bytes]:
     yield _CONTENT
 
 
-async def main(*, needs_deletion: bool) -> None:
+async def summarize_store(store: BackupStore, schedule: str, cluster: str) -> dict[str, Any]:
+    """Return the result for a schedule of the EtcdCluster "NAMESPACE/NAME". Raises `StoreError`."""
+    catalog = await Survey(schedule, cluster).read(store, await store.list())
+    return {"catalog": summarize(catalog, schedule, KnownCluster(key=cluster))} if catalog else {}
+
+
+async def main(*, needs_deletion: bool, schedule: str, cluster: str) -> dict[str, Any]:
     """Test the store that the environment names."""
-    await check(open_store(os.environ), os.environ[NAME_VARIABLE], needs_deletion=needs_deletion)
+    store = open_store(os.environ)
+    await check(store, os.environ[NAME_VARIABLE], needs_deletion=needs_deletion)
+    return await summarize_store(store, schedule, cluster) if schedule else {}

@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_block, snapshot_error
 from etcd_operator.agent.common.errors import AgentError
@@ -24,13 +24,22 @@ from etcd_operator.agent.store.errors import ChecksumRejectedError, ObjectLocked
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest, verify_stored_backup
 from etcd_operator.agent.store.stream import DamagedError, Packer
+from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.backup.presence import encode_missing, present_backups
 from etcd_operator.core.backup.restore_history import former_cluster_ids
+from etcd_operator.core.catalog.summary import encoded_bytes, summarize
+from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode, data_name
 from etcd_operator.core.kube.timestamps import timestamp
+
+#: The backup is complete by then, and does not wait longer for the listing of its store.
+SURVEY_TIMEOUT_SECONDS: Final = 60.0
+#: The kubelet divides 12 KiB among the containers' termination messages. This allows for a test restore and sidecars.
+MAX_RESULT_BYTES: Final = 1650
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -65,6 +74,10 @@ class Task:
     #: Set for an unencrypted safety snapshot, which saves the current data before a restore. It names the backup that
     #: is about to be restored from the same store.
     restore_source: str = ""
+    #: The schedule that the backup belongs to, or "". The result then has a summary of the catalog.
+    schedule: str = ""
+    #: The fingerprints of earlier backups. The result says which are missing. See `core.backup.presence`.
+    expected: Sequence[str] = ()
 
     def owns(self, manifest: BackupManifest) -> bool:
         """Return whether this EtcdBackup, or an earlier EtcdBackup of the same name, wrote the stored backup.
@@ -134,7 +147,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     """Ensure that the backup exists in the store. Raises `AgentError`.
 
     Returns:
-        The fields of the manifest, and "locked_until" if the store reports a retention period.
+        The fields of the manifest, "locked_until" if the store reports a retention period, and what `_survey` adds.
     """
     try:
         result = await _ensure_stored(task, store, client, progress)
@@ -145,8 +158,30 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
         locked_until = await store.locked_until(manifest_name(task.name))
     except StoreError as error:
         print(error)  # The backup is complete, and its deletion checks the lock again.
-        return result
-    return {**result, "locked_until": timestamp(locked_until)} if locked_until else result
+        locked_until = None
+    if locked_until:
+        result["locked_until"] = timestamp(locked_until)
+    return await _survey(task, store, result) if task.schedule or task.expected else result
+
+
+async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dict[str, Any]:
+    """Add "missing" and "catalog" to the result, as far as the store can be listed. This never fails the backup."""
+    result = {name: value for name, value in result.items() if name != "members"}  # The status does not need them.
+    cluster = KnownCluster(
+        key=f"{task.namespace}/{task.cluster}", cluster_id=task.cluster_id, history=tuple(task.history)
+    )
+    try:
+        async with asyncio.timeout(SURVEY_TIMEOUT_SECONDS):
+            files = await store.list()
+            if manifest_name(task.name) not in files:
+                raise StoreError("The listing lacks this backup, so it is not up to date.")
+            result["missing"] = encode_missing(task.expected, present_backups(files))
+            if task.schedule and (catalog := await Survey(task.schedule, cluster.key).read(store, files)):
+                room = MAX_RESULT_BYTES - encoded_bytes(result)
+                result["catalog"] = summarize(catalog, task.schedule, cluster, max_bytes=room)
+    except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
+        print(f"Cannot list the store: {error!r}", flush=True)
+    return result
 
 
 async def _ensure_stored(task: Task, store: BackupStore, client: EtcdClient, progress: Progress) -> dict[str, Any]:

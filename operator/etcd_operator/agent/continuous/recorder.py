@@ -26,8 +26,12 @@ from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
+from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import HistoryReader
-from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport, RecorderTask
+from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
+from etcd_operator.core.catalog.summary import summarize
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import Recording, Segment, Span, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
@@ -47,7 +51,7 @@ MAX_BACKLOG_REVISIONS: Final = 100_000
 #: For a lease that ended before the recorder could ask. The deletion of its keys follows in a later revision.
 ENDED_LEASE_TTL_SECONDS: Final = 5
 MAX_CACHED_LEASES: Final = 10_000
-#: How often the store is listed again, to notice segments that were deleted or marked as invalid.
+#: How often the store is listed again, to notice files that were deleted, marked as invalid, or added by others.
 LIST_SECONDS: Final = 300.0
 #: The time for the last uploads after SIGTERM. It must be shorter than the pod's grace period.
 SHUTDOWN_SECONDS: Final = 8.0
@@ -88,6 +92,10 @@ class Recorder:
         self._latest_ms = 0
         self._started_ms = self._now_ms()
         self._recording: Recording | None = None
+        self._cluster = KnownCluster(key=f"{task.namespace}/{task.cluster}")
+        self._survey = Survey(task.schedule, self._cluster.key)
+        self._listing: Listing | None = None
+        self._listed_ms = 0
         #: What was stored since the current listing began.
         self._recent_spans: list[Span] = []
         self._cutter: Cutter | None = None
@@ -105,8 +113,10 @@ class Recorder:
         if self._pending:
             idle = self._pending[0].preceding_idle
         complete_ms = idle.until_ms if idle else 0
+        age_seconds = (self._now_ms() - self._listed_ms + self._setback_ms()) / 1000
         return RecorderReport(
             recording=_newest(self._recording) if self._recording is not None else None,
+            listing=replace(self._listing, age_seconds=age_seconds) if self._listing else None,
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
             problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
@@ -119,7 +129,7 @@ class Recorder:
     async def run(self) -> None:
         """Record until the task is canceled, and then store what has been received."""
         while self._recording is None:
-            await self._list_store()
+            await self._list_segments()
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._record_forever())
@@ -296,11 +306,30 @@ class Recorder:
             self._store_problem = ""
 
     async def _list_forever(self) -> None:
+        await self._list_backups()
         while True:
             await asyncio.sleep(LIST_SECONDS)
             await self._list_store()
 
     async def _list_store(self) -> None:
+        await self._list_segments()
+        await self._list_backups()
+
+    async def _list_backups(self) -> None:
+        """Update the listing. After an error, the previous one remains and ages, and the recording goes on."""
+        started_ms, schedule = self._now_ms(), self._task.schedule
+        try:
+            files = await self._store.list()
+            catalog = await self._survey.read(self._store, files, self._recording)
+            summary = summarize(catalog, schedule, self._cluster) if catalog else None
+        except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
+            print(f"Cannot list the backups: {error!r}", flush=True)
+            return
+        present = tuple(sorted(present_backups(files)))
+        self._listing = Listing(present=present if len(present) <= MAX_REPORTED else None, catalog=summary)
+        self._listed_ms = started_ms
+
+    async def _list_segments(self) -> None:
         self._recent_spans.clear()
         try:
             recording = await read_recording(self._store, self._task.schedule)

@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.agent.common.errors import AgentError
@@ -10,31 +11,38 @@ from etcd_operator.agent.store.errors import is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.agent.store.segments import read_recording, recording_schedules
-from etcd_operator.core.backup.metadata import manifest_name
+from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.backup.presence import DATA_NAME
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.kube.timestamps import timestamp
 
 MAX_CONCURRENT_READS = 8
-#: See `core.helper.protocol.data_name`.
-_DATA_NAME = re.compile(r"([a-z0-9.-]+)\.[^.]+\.db\.zst(\.age)?")
 _MANIFEST_NAME = re.compile(r"([a-z0-9.-]+)\.json")
+
+#: The manifests that an earlier listing has read, by the name of the backup and the time when they were written.
+ManifestCache = dict[tuple[str, datetime], BackupManifest]
 
 
 async def read_catalog(store: BackupStore) -> Catalog:
     """Return the backups and the segments in the store. Other files are ignored. Raises `StoreError`."""
-    files = await store.list()
-    data_times = {match[1]: time for file, time in files.items() if (match := _DATA_NAME.fullmatch(file))}
+    catalog = await read_backups(store, await store.list(), {})
+    schedules = await recording_schedules(store)
+    return replace(catalog, recordings={schedule: await read_recording(store, schedule) for schedule in schedules})
+
+
+async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache: ManifestCache) -> Catalog:
+    """Return a catalog of the listed files without the segments, and update the cache. Raises `StoreError`."""
+    data_times = {match[1]: time for file, time in files.items() if (match := DATA_NAME.fullmatch(file))}
     names = [match[1] for file in files if (match := _MANIFEST_NAME.fullmatch(file))]
+    for name, time in list(cache):
+        if files.get(manifest_name(name)) != time:
+            del cache[name, time]
     backups = []
     for start in range(0, len(names), MAX_CONCURRENT_READS):
         batch = names[start : start + MAX_CONCURRENT_READS]
-        backups += await asyncio.gather(*(_describe(store, name, files, name in data_times) for name in batch))
+        backups += await asyncio.gather(*(_describe(store, name, files, name in data_times, cache) for name in batch))
     backups += [_without_manifest(name, data_times[name]) for name in data_times.keys() - names]
-    return Catalog(
-        backups=tuple(sorted(filter(None, backups), key=_position)),
-        recordings={schedule: await read_recording(store, schedule) for schedule in await recording_schedules(store)},
-        has_unreadable_files=None in backups,
-    )
+    return Catalog(backups=tuple(sorted(filter(None, backups), key=_position)), has_unreadable_files=None in backups)
 
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:
@@ -48,10 +56,11 @@ def _position(backup: StoredBackup) -> tuple[str, int]:
 
 
 async def _describe(
-    store: BackupStore, name: str, files: Mapping[str, datetime], has_data: bool
+    store: BackupStore, name: str, files: Mapping[str, datetime], has_data: bool, cache: ManifestCache
 ) -> StoredBackup | None:
+    key = name, files[manifest_name(name)]
     try:
-        manifest = await stored_manifest(store, name)
+        manifest = cache.get(key) or await stored_manifest(store, name)
     except AgentError as error:
         if not is_refusal(error):
             raise
@@ -59,6 +68,7 @@ async def _describe(
         return StoredBackup(name=name, time=time, manifest=None, problem=str(error)) if has_data else None
     if manifest is None or manifest.name != name:  # It was just deleted, or it belongs to a longer prefix.
         return None
+    cache[key] = manifest
     missing = "" if manifest.data_name in files else f"The file {manifest.data_name} does not exist."
     return StoredBackup(
         name=name, time=manifest.started_at, manifest=manifest, problem=manifest.verification_error or missing

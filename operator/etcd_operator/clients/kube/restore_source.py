@@ -3,6 +3,7 @@
 from base64 import b64decode
 from dataclasses import replace
 from datetime import datetime
+from itertools import chain
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -17,10 +18,11 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
-from etcd_operator.core.backup.restorable import acceptance_of, not_found_problem, restore_source_of
+from etcd_operator.core.backup.restorable import accepted_entries, not_found_problem, restore_source_of
+from etcd_operator.core.backup.restore_history import latest_acceptances
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.catalog.consent import check_related
-from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.catalog.selection import Query, schedule_restore_command
 from etcd_operator.core.catalog.selection_pod import selected_source, selection_pod_name, selection_run
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.windows import Target
@@ -56,7 +58,7 @@ async def resolve_source(
             return not_found_problem("EtcdBackupSchedule", name), None
         schedule = EtcdBackupSchedule.model_validate(raw).spec
         store, origin = schedule.store, schedule.cluster_ref.name
-        command = f"kubectl etcd restore -n {namespace} {cluster.metadata.name} --schedule {name}"
+        command = schedule_restore_command(namespace, cluster.metadata.name, name)
         query = replace(query, schedule=name, command=command if isinstance(owner, EtcdRestore) else "")
     assert store is not None, "the CRD requires exactly one place"
     query = replace(query, cluster=await read_known_cluster(kube, namespace, origin))
@@ -76,15 +78,19 @@ async def resolve_restore_source(
 
 async def read_known_cluster(reader: Reader, namespace: str, name: str) -> KnownCluster:
     """Read what the EtcdCluster and the annotations on its EtcdBackups add to the catalog of a store."""
-
-    def accepted_entry(manifest: Manifest) -> str | None:
-        is_own = manifest["spec"]["clusterRef"]["name"] == name
-        acceptance = acceptance_of(EtcdBackup.model_validate(manifest)) if is_own else None
-        return acceptance.entry if acceptance else None
-
     raw = await reader.get(ETCDCLUSTERS, namespace, name)
     status = EtcdCluster.model_validate(raw).status if raw else None
-    return KnownCluster.of(f"{namespace}/{name}", status, await reader.scan(ETCDBACKUPS, namespace, accepted_entry))
+    return KnownCluster.of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))
+
+
+async def read_acceptances(reader: Reader, namespace: str, cluster: str) -> tuple[str, ...]:
+    """Return the history entries for the acceptances that the annotations of the cluster's EtcdBackups record."""
+
+    def entries_of(manifest: Manifest) -> tuple[str, ...] | None:
+        is_own = manifest["spec"]["clusterRef"]["name"] == cluster
+        return (accepted_entries(EtcdBackup.model_validate(manifest)) or None) if is_own else None
+
+    return latest_acceptances(chain.from_iterable(await reader.scan(ETCDBACKUPS, namespace, entries_of)))
 
 
 async def find_selection_pod(reader: Reader, owner: CustomResource, source: Source | None) -> Pod | None:

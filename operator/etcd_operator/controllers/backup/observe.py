@@ -1,16 +1,23 @@
 """Reads an EtcdBackup, its Job, and the objects that the Job needs."""
 
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.clients.kube.backup_users import find_backup_users
-from etcd_operator.clients.kube.resources import ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
+from etcd_operator.clients.kube.errors import TooLarge
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
+from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, TEST_RESTORE_STAGES, job_name
 from etcd_operator.controllers.backup.state import Observation, is_saving
-from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.backup.missing import Presence
+from etcd_operator.core.backup.presence import MAX_EXPECTED
+from etcd_operator.core.backup.store_access import store_access, store_identity
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod
@@ -22,6 +29,7 @@ class Observer:
 
     def __init__(self, context: Context) -> None:
         self._kube = context.kube
+        self._cache = context.cache
         self._images = context.agent_image
         self._operator_namespace = context.settings.pod_namespace
         self._progress = context.progress
@@ -33,7 +41,50 @@ class Observer:
         if backup.metadata.deletion_timestamp:
             observed = replace(observed, save_job=await self._get_job(observed, "save"))
             return await self._with_user(await self._with_job(observed, "remove"))
-        return observed if observed.is_finished else await self._with_job(observed, "save")
+        if observed.is_finished:
+            return observed
+        observed = await self._with_job(observed, "save")
+        with suppress(TooLarge):  # Another object must not prevent a backup.
+            if observed.job is None and observed.cluster:
+                return await self._with_earlier_backups(observed)
+            if observed.is_saved or observed.has_given_up:
+                return replace(observed, refuted=await self._find_refuted(observed))
+        return observed
+
+    async def _with_earlier_backups(self, observed: Observation) -> Observation:
+        """Add what a new Job takes from the cluster's other EtcdBackups. A restore does not wait for a listing."""
+        metadata, cluster = observed.backup.metadata, observed.backup.spec.cluster_ref.name
+        accepted = await read_acceptances(self._cache, metadata.namespace, cluster)
+        siblings = [] if SAFETY_SNAPSHOT_LABEL in metadata.labels else await self._list_siblings(observed.backup)
+        fingerprints = [presence.fingerprint for _, presence in sorted(siblings, key=lambda item: item[1].since)]
+        half = MAX_EXPECTED // 2  # A lifecycle rule deletes the oldest, and a restore needs the newest.
+        return replace(observed, accepted=accepted, expected=(*fingerprints[:half], *fingerprints[half:][-half:]))
+
+    async def _list_siblings(self, backup: EtcdBackup) -> Sequence[tuple[str, Presence]]:
+        """Return the names of the cluster's EtcdBackups that have had files in the same store, from the cache."""
+
+        def describe(raw: Manifest) -> tuple[str, Presence] | None:
+            if raw["spec"]["clusterRef"]["name"] != backup.spec.cluster_ref.name:
+                return None
+            other = EtcdBackup.model_validate(raw)
+            presence = Presence.of(other)
+            has_same_store = store_identity(other.spec.store) == store_identity(backup.spec.store)
+            return (other.metadata.name, presence) if presence and has_same_store else None
+
+        return await self._cache.scan(ETCDBACKUPS, backup.metadata.namespace, describe)
+
+    async def _find_refuted(self, observed: Observation) -> tuple[tuple[Manifest, bool], ...]:
+        found, refuted = observed.reported_presence, []
+        if not found or observed.job is None:
+            return ()
+        listed_at = observed.job.created_at + timedelta(seconds=1)  # The Job's task names only what was known by then.
+        for name, presence in await self._list_siblings(observed.backup):
+            is_present = found.get(presence.fingerprint, presence.is_present)
+            if presence.is_refuted(is_present=is_present, listed_at=listed_at):
+                raw = await self._kube.get(ETCDBACKUPS, observed.backup.metadata.namespace, name)
+                if raw and Presence.of(EtcdBackup.model_validate(raw)) == presence:
+                    refuted.append((raw, is_present))
+        return tuple(refuted)
 
     async def _get_job(self, observed: Observation, purpose: str) -> KubeObject | None:
         """Return the backup's "save" or "remove" Job, or None if it does not exist."""

@@ -6,6 +6,7 @@ unless the agent's exit code marks the failure as permanent.
 
 import json
 import re
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -14,8 +15,9 @@ from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
+from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
-from etcd_operator.core.backup.restore_history import cluster_id_entries
+from etcd_operator.core.backup.presence import MAX_EXPECTED
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.scratch_etcd import (
     SCRATCH_FOLDER,
@@ -52,8 +54,10 @@ from etcd_operator.core.helper.settings import (
     recorded_settings,
     settings_digest,
 )
+from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, PRUNE_SEGMENTS, RESTORE_SOURCE, SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.pod_security import restricted_pod
+from etcd_operator.core.kube.views import KubeObject
 
 CONTAINER = "backup"
 #: Set by Kubernetes on a Job's pods.
@@ -85,8 +89,10 @@ def job_settings(backup: EtcdBackup, cluster: EtcdCluster | None) -> HelperSpec:
     return layer_settings(inherited, backup.spec.helpers)
 
 
-def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> Manifest:
-    """Build the Job that saves a snapshot of the cluster to the store."""
+def build_save_job(
+    backup: EtcdBackup, cluster: EtcdCluster, *, image: str, history: Iterable[str] = (), expected: Sequence[str] = ()
+) -> Manifest:
+    """Build the Job that saves a snapshot of the cluster to the store. See `agent.backup.save.Task` for the options."""
     access = store_access(backup.spec.store, backup.metadata.name)
     members = cluster.status.endpoints.members if cluster.status.endpoints else ()
     tls = any(url.startswith("https://") for url in members)
@@ -96,7 +102,7 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         "cluster": cluster.metadata.name,
         "cluster_id": cluster.status.cluster_id,
         "namespace": backup.metadata.namespace,
-        "history": sorted(cluster_id_entries(cluster.status.restore_history or ())),
+        "history": sorted(history),
         "safety_snapshot": SAFETY_SNAPSHOT_LABEL in backup.metadata.labels,
         "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
         "certificate": ETCD_CLIENT_PATH if tls else "",
@@ -104,6 +110,8 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         "recipients": backup.spec.recipients,
         "must_be_new": needs_new_snapshot(backup),
         "restore_source": _restore_source(backup),
+        "schedule": backup.metadata.labels.get(SCHEDULE_LABEL, ""),
+        "expected": expected,
     }
     access = with_etcd_client(access, cluster.metadata.name, has_tls=tls)
     containers = [_save_container(access, image, task)]
@@ -113,6 +121,16 @@ def build_save_job(backup: EtcdBackup, cluster: EtcdCluster, *, image: str) -> M
         containers += _test_restore_containers(cluster, fetch_access, access, image)
         access = fetch_access
     return _job(backup, Purpose.BACKUP_SAVE, access, containers, cluster)
+
+
+def expected_backups(job: KubeObject) -> list[str]:
+    """Return the fingerprints that `build_save_job` has given to the Job, or [] if it has been tampered with."""
+    pod = job.spec.get("template", {}).get("spec", {})
+    containers = keyed_items(pod.get("initContainers"), "name") + keyed_items(pod.get("containers"), "name")
+    variables = (item for container in containers for item in keyed_items(container.get("env"), "name"))
+    task = next((str(item.get("value")) for item in variables if item["name"] == TASK_VARIABLE), "")
+    match = re.search(r'"expected": \[([^]]*)]', task)
+    return re.findall("[0-9a-f]+", match[1])[:MAX_EXPECTED] if match else []
 
 
 def _restore_source(backup: EtcdBackup) -> str:

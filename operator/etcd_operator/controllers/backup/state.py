@@ -11,8 +11,10 @@ from typing import Any
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.controllers.backup.resources import CONTAINER
+from etcd_operator.controllers.backup.resources import CONTAINER, expected_backups
 from etcd_operator.core.backup.identity import stored_backup_id
+from etcd_operator.core.backup.presence import decode_presence
+from etcd_operator.core.backup.restore_history import cluster_id_entries
 from etcd_operator.core.helper.progress import ProgressReport, TaskProgress
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import (
@@ -45,6 +47,12 @@ class Observation:
     operator_namespace: str = ""
     #: None if the EtcdCluster does not exist or was not needed.
     cluster: EtcdCluster | None = None
+    #: For a new Job: the history entries of the acceptances on the cluster's EtcdBackups, and the fingerprints of those
+    #: that use the same store.
+    accepted: tuple[str, ...] = ()
+    expected: tuple[str, ...] = ()
+    #: For a saved backup: the other EtcdBackups whose status its listing refutes, and whether their files exist.
+    refuted: tuple[tuple[Manifest, bool], ...] = ()
     #: Image for the Job. Empty if unknown.
     image: str = ""
     #: Keys of each Secret that the store references. None for a missing Secret.
@@ -176,6 +184,18 @@ class Observation:
     def stored_manifest(self) -> dict[str, Any] | None:
         """The backup manifest once the backup is fully stored, regardless of its test restore. Otherwise None."""
         return self._last_result(CONTAINER)
+
+    @property
+    def reported_presence(self) -> dict[str, bool]:
+        """Whether the pod has found each of the backups that it expected, by fingerprint."""
+        missing = (self.stored_manifest or {}).get("missing")
+        return decode_presence(expected_backups(self.job), missing) if self.job and missing else {}
+
+    @property
+    def history(self) -> frozenset[str]:
+        """The history entries that a new backup stores."""
+        restores = self.cluster.status.restore_history if self.cluster else None
+        return cluster_id_entries(restores or ()).union(self.accepted)
 
     @property
     def backup_id(self) -> str:

@@ -1,7 +1,7 @@
 """Computes the status of an EtcdBackup from one observation.
 
-A Completed or Failed status is not evaluated again, because the Job may be gone by then. Only a restore that finds the
-stored backup damaged changes it afterward (see `core.backup.restorable`).
+A Completed or Failed status is not evaluated again, because the Job may be gone by then. It changes afterward only if
+the stored backup turns out to be damaged (see `core.backup.restorable`) or missing (see `core.backup.missing`).
 """
 
 from collections.abc import Mapping
@@ -17,6 +17,7 @@ from etcd_operator.controllers.backup.state import Observation, is_saving, last_
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import backup_conditions
 from etcd_operator.core.backup.store_access import backup_url
+from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import START_TIMEOUT, has_failed, has_started
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, transition_events
@@ -213,7 +214,11 @@ def _backup_details(observed: Observation) -> dict[str, Any]:
     if observed.result or observed.stored_manifest:
         result = {**(observed.stored_manifest or {}), **(observed.result or {})}  # Only the first has the lock.
         # The agent accepts an existing backup only if it has the recipients of the spec.
-        return {**_details_from_manifest(result), "encrypted": bool(observed.backup.spec.recipients)}
+        details = {**_details_from_manifest(result), "encrypted": bool(observed.backup.spec.recipients)}
+        return {
+            **details,
+            "catalog": observed.backup.status.catalog or parse_summary(result.get("catalog"), observed.at),
+        }
     previous = observed.backup.status
     fields = EtcdBackupStatus.model_fields.keys() - _RECOMPUTED_FIELDS
     return {name: getattr(previous, name) for name in fields} if previous.verified else {}

@@ -7,17 +7,21 @@ its EtcdBackups changes.
 
 from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from etcd_operator.api.schedule import EtcdBackupScheduleStatus
 from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, NotFound
+from etcd_operator.clients.kube.resources import ETCDBACKUPS
+from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.controllers.schedule.execute import ScheduleExecutor
 from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_recorder
+from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
 from etcd_operator.controllers.schedule.plan.recorder import (
     STEADY_POLL_SECONDS,
     find_recording_problem,
+    next_base_time,
     not_recording,
     plan_recorder,
     stop_unwanted_recorder,
@@ -32,12 +36,12 @@ from etcd_operator.controllers.schedule.plan.rules import (
 )
 from etcd_operator.controllers.schedule.plan.runs import requeue_delay, run_not_started
 from etcd_operator.controllers.schedule.plan.store_check import failed_check, plan_store_check
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
 from etcd_operator.controllers.schedule.state.recording import should_record
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
+from etcd_operator.core.backup.missing import set_presence
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.store_access import store_identity, store_url
-from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.kube.conditions import has_changed, transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
@@ -45,7 +49,7 @@ from etcd_operator.core.steps import Plan
 from etcd_operator.core.timetable import InvalidScheduleError, Timetable
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, RejectedError, Result
 
-#: Leaves time for the status update. Each deletion causes a watch event, so the next reconcile continues.
+#: Leaves time for the status update. Each write causes a watch event, so the next reconcile continues.
 MAX_DELETIONS_PER_RECONCILE = 100
 
 
@@ -53,8 +57,8 @@ MAX_DELETIONS_PER_RECONCILE = 100
 class ScheduleMemory(Memory):
     """The in-memory state of one schedule."""
 
-    #: The segments that its recorder last reported, and the identity of their store.
-    recording: Recording | None = None
+    #: The segments and the catalog that its recorder last reported, and the identity of their store.
+    reported: RecorderState = field(default_factory=RecorderState)
     store: str = ""
     #: The monotonic time up to which the store is known to have all writes. None unless it should be recording.
     recorded_until: float | None = None
@@ -77,7 +81,8 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         if key.kind != "EtcdBackup":
             return super().dependents(key)
         schedule = Key(self.kind, key.namespace, parse_schedule_name(key.name))
-        return [schedule] if schedule in self._memories else []
+        paused = super().dependents(_any_backup(key.namespace))
+        return {*paused, schedule} if schedule in self._memories else paused
 
     async def sync_cached(self, memory: ScheduleMemory, raw: Manifest) -> Result | None:
         """Wait for the next run if nothing is due. A backup is created or deleted only after an uncached read."""
@@ -88,7 +93,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
             return None
         plan = plan_run(observed, timetable)
         prunable, pause = await self._find_prunable(self._cache, observed, timetable)
-        if plan.steps or observed.store_check or prunable:
+        if plan.steps or observed.store_check or prunable or refuted_backups(observed):
             return None
         test = plan_replay_test(observed)
         if plan_recorder(observed) or test.steps:
@@ -109,6 +114,9 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
             await self._update_status(memory.key, observed, build_invalid_status(observed, str(error)))
             await executor.execute(stop_unwanted_recorder(observed))
             return _next_reconcile(observed, None)
+        if refuted := refuted_backups(observed):
+            await self._correct_backups(executor, observed, refuted[:MAX_DELETIONS_PER_RECONCILE])
+            observed = await self._observe(memory, self._kube, raw)
         plan = plan_run(observed, timetable)
         try:
             await executor.execute(plan.steps)
@@ -117,17 +125,26 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
             plan = Plan(problem=problem, requeue_after=rejected.problem.requeue_after)
         if plan.steps:  # The new backup changes the status, and can replace others.
             observed = await self._observe(memory, self._kube, raw)
+        if observed.store_check:  # Its result can pause retention.
+            store_check = await self._context.store_runs.observe(observed.store_check)
+            observed = await self._with_acceptances(memory, self._kube, replace(observed, store_check=store_check))
         prunable, pause = await self._find_prunable(self._kube, observed, timetable)
         for record in prunable[:MAX_DELETIONS_PER_RECONCILE]:
             with suppress(Conflict, NotFound):  # The backup changed. The next reconcile evaluates it again.
                 await executor.execute(expire_backup(observed, record, prunable))
-        if observed.store_check:
-            store_check = await self._context.store_runs.observe(observed.store_check)
-            observed = replace(observed, store_check=store_check)
         store_problem = await self._check_store(executor, observed)
         problems = (store_problem, *await self._record(executor, observed), pause)
         await self._update_status(memory.key, observed, build_status(observed, timetable, plan.problem, *problems))
         return _next_reconcile(observed, plan.requeue_after or requeue_delay(observed, timetable), *problems)
+
+    async def _correct_backups(
+        self, executor: ScheduleExecutor, observed: Observation, refuted: Iterable[BackupRecord]
+    ) -> None:
+        """Mark the backups whose files have vanished or returned."""
+        for record in refuted:
+            raw = await self._kube.get(ETCDBACKUPS, observed.schedule.metadata.namespace, record.name)
+            if raw and raw["metadata"]["resourceVersion"] == record.resource_version:
+                await executor.execute([set_presence(raw, is_present=record.is_missing, at=observed.at)])
 
     async def _record(self, executor: ScheduleExecutor, observed: Observation) -> tuple[Problem | None, Problem | None]:
         """Advance the recorder and the test of its segments, and return the problem of each."""
@@ -157,11 +174,20 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         self._set_dependencies(memory, Key("EtcdCluster", memory.key.namespace, raw["spec"]["clusterRef"]["name"]))
         observed = await observe(reader, raw, self._clock.now())
         store = store_identity(observed.schedule.spec.store)
-        known = memory.recording if store == memory.store else None
+        known = memory.reported if store == memory.store else RecorderState()
         observed = await with_recorder(self._context, reader, observed, self._fetch_report, known)
-        memory.recording, memory.store = observed.recorder.recording, store
+        memory.reported = RecorderState(recording=observed.recorder.recording, catalog=observed.recorder.catalog)
+        memory.store = store
         self._measure_lag(memory, observed)
-        return observed
+        return await self._with_acceptances(memory, reader, observed)
+
+    async def _with_acceptances(self, memory: ScheduleMemory, reader: Reader, observed: Observation) -> Observation:
+        """During a pause, read and follow all EtcdBackups of the namespace. The user can accept a manual one."""
+        if not find_pause(observed):
+            return observed
+        namespace, cluster = memory.key.namespace, observed.schedule.spec.cluster_ref.name
+        self._set_dependencies(memory, *memory.dependencies, _any_backup(namespace))
+        return replace(observed, accepted=await read_acceptances(reader, namespace, cluster))
 
     def _measure_lag(self, memory: ScheduleMemory, observed: Observation) -> None:
         """Export the recorder's lag. It keeps growing while the recorder does not respond."""
@@ -196,8 +222,14 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         await self._write_status(key, observed.raw, new_status, events)
 
 
+def _any_backup(namespace: str) -> Key:
+    return Key("EtcdBackup", namespace, "")
+
+
 def _next_reconcile(observed: Observation, run_delay: float | None, *problems: Problem | None) -> Result:
     delays = [run_delay, *(problem.requeue_after for problem in problems if problem)]
+    if (base_time := next_base_time(observed)) and base_time > observed.at:
+        delays.append((base_time - observed.at).total_seconds())
     delay = min(filter(None, delays), default=None)
     if should_record(observed) and (delay is None or delay > STEADY_POLL_SECONDS):
         return Result(requeue_after=STEADY_POLL_SECONDS, priority=Priority.BACKGROUND)

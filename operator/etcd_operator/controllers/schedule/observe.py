@@ -5,10 +5,11 @@ import math
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pydantic import TypeAdapter
 
+from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
@@ -21,6 +22,7 @@ from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.controllers.schedule.resources import destination_digest, recorder_name, recorder_selector
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
 from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport
 from etcd_operator.core.continuous.replay_pod import replay_pod_name
 from etcd_operator.core.continuous.segments import Recording
@@ -31,9 +33,10 @@ from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.runtime.controller import Context
 
 #: Limits of a request for a recorder's report.
-REPORT_TIMEOUT_SECONDS, MAX_REPORT_BYTES = 3.0, 64 * 1024
+REPORT_TIMEOUT_SECONDS, MAX_REPORT_BYTES = 3.0, 128 * 1024
 #: A rollout has two pods. Anyone who can create pods can add more.
 MAX_RECORDER_PODS = 2
+MAX_LISTING_AGE_SECONDS = 10**9
 _REPORT = TypeAdapter(RecorderReport)
 
 #: Queries the pod with the given IP address. See `fetch_report`.
@@ -77,15 +80,15 @@ async def _find_store_check(reader: Reader, observed: Observation) -> StoreRun |
 
 
 async def with_recorder(
-    context: Context, reader: Reader, observed: Observation, fetch: ReportFetcher, known: Recording | None
+    context: Context, reader: Reader, observed: Observation, fetch: ReportFetcher, known: RecorderState
 ) -> Observation:
-    """Add the recorder, and the test of its segments. `known` is the recording from an earlier report."""
+    """Add the recorder, and the test of its segments. `known` has the recording and catalog of earlier reports."""
     schedule, namespace = observed.schedule, observed.schedule.metadata.namespace
     is_enabled, volume = schedule.spec.continuous.enabled, schedule.spec.store.volume
     # Most schedules have no recorder, and the cache is sufficient to find one that is left over.
     deployment = await (reader if is_enabled else context.cache).get(DEPLOYMENTS, namespace, recorder_name(schedule))
     replay_pod = Pod.optional(await context.cache.get(PODS, namespace, replay_pod_name(schedule)))
-    recorder = RecorderState(deployment=Workload.optional(deployment), recording=known)
+    recorder = RecorderState(deployment=Workload.optional(deployment), recording=known.recording)
     if not is_enabled:
         return replace(observed, recorder=recorder, replay_pod=replay_pod)
     listed = map(Pod, await reader.list(PODS, namespace, labels=recorder_selector(schedule)))
@@ -104,11 +107,17 @@ async def with_recorder(
         pod=pods[-1] if pods else None,
         warnings=tuple(await list_warnings(context.kube, namespace, pods[-1], None)) if is_stuck else (),
         report=report,
-        recording=report.recording if report and report.recording is not None else known,
+        recording=report.recording if report and report.recording is not None else known.recording,
+        catalog=_reported_catalog(report, observed.at) or known.catalog,
     )
     observed = replace(observed, recorder=recorder, replay_pod=replay_pod)
     test = find_due_test(observed)
     return replace(observed, replay_test=await context.store_runs.observe(test) if test else None)
+
+
+def _reported_catalog(report: RecorderReport | None, now: datetime) -> CatalogSummary | None:
+    listing = report.listing if report else None
+    return parse_summary(listing.catalog, now - timedelta(seconds=listing.age_seconds)) if listing else None
 
 
 async def fetch_report(address: str, port: int = PROGRESS_PORT) -> RecorderReport | None:
@@ -123,4 +132,6 @@ async def fetch_report(address: str, port: int = PROGRESS_PORT) -> RecorderRepor
     recording = report.recording or Recording()
     spans = (*recording.spans, *recording.invalid, *filter(None, [report.idle]))
     is_valid = math.isfinite(report.lag_seconds) and all(span.is_plausible for span in spans)
+    if report.listing and not 0 <= report.listing.age_seconds < MAX_LISTING_AGE_SECONDS:
+        return None
     return report if is_valid and len(spans) <= 2 * MAX_REPORTED_SPANS + 1 else None

@@ -66,6 +66,7 @@ def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, 
     task = RecorderTask(
         namespace=schedule.metadata.namespace,
         schedule=schedule.metadata.name,
+        cluster=spec.cluster_ref.name,
         address=url.partition("://")[2],
         certificate=ETCD_CLIENT_PATH if has_tls else "",
         recipients=spec.recipients,

@@ -8,16 +8,16 @@ from datetime import timedelta
 from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
+from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, find_pause
 from etcd_operator.controllers.schedule.plan.replay_test import last_test_result
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
-from etcd_operator.controllers.schedule.plan.store_check import checked_store
+from etcd_operator.controllers.schedule.plan.store_check import checked_catalog, checked_store
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import recovery_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.succession import HOLD_EXPLANATION, describe_backups
+from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
-from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.timetable import Timetable
@@ -38,7 +38,10 @@ def build_status(
         helper_problems: Those of the store's test, the recorder, the test of its segments and retention, in that order.
     """
     pending = [problem for problem in helper_problems if problem]
-    problem = _find_problem(observed, run_problem) or next((item for item in pending if not item.transient), None)
+    pause = find_pause(observed)
+    problem = _find_problem(observed, run_problem, pause) or next(
+        (item for item in pending if not item.transient), None
+    )
     up_to_date = _up_to_date_condition(observed, timetable, problem or run_problem)
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
@@ -59,18 +62,18 @@ def build_status(
         reason = ScheduleReason.SUSPENDED if observed.schedule.spec.suspend else ScheduleReason.CLUSTER_HIBERNATED
         ready = ConditionState("Ready", "True", reason, up_to_date.message)
         phase = "Suspended"
-    last = observed.last_good
     return EtcdBackupScheduleStatus(
         observed_generation=observed.schedule.metadata.generation,
         phase=phase,
         message=ready.message,
         last_schedule_time=observed.last_schedule_time,
         next_schedule_time=next_run_time(observed, timetable),
-        last_backup=_backup_summary(last) if last else None,
-        held_backups=_held_summaries(observed) or None,
+        last_backup=_backup_summary(observed.good_backups[-1]) if observed.good_backups else None,
+        held_backups=_held_summaries(observed, pause) or None,
         recovery_windows=windows or None,
         last_replay_test=last_test_result(observed),
         checked_store=checked_store(observed),
+        catalog=checked_catalog(observed),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )
@@ -130,7 +133,7 @@ def _up_to_date_condition(observed: Observation, timetable: Timetable, cause: Pr
     return ConditionState("UpToDate", "True", ScheduleReason.RECENT_BACKUP, message)
 
 
-def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem | None:
+def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pause) -> Problem | None:
     """Return the most recent problem that needs the user's attention."""
     if run_problem and not run_problem.transient:
         return run_problem
@@ -144,10 +147,10 @@ def _find_problem(observed: Observation, run_problem: Problem | None) -> Problem
         return Problem(reason=ScheduleReason.BACKUP_PENDING, message=message)
     finished = [backup for backup in observed.backups if not backup.running and not backup.terminating]
     if finished and not (last := finished[-1]).good:
-        message = f"EtcdBackup {last.name} was not successful. {last.message}"
+        message = f"EtcdBackup {last.name} {'is missing' if last.is_missing else 'was not successful'}. {last.message}"
         return Problem(reason=ScheduleReason.BACKUP_FAILED, message=message)
-    if observed.succession.held:
-        return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=_describe_pause(observed))
+    if pause:
+        return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=describe_pause(observed, pause))
     if observed.good_backups and (last := observed.good_backups[-1]).untested:
         message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
         return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
@@ -174,23 +177,15 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
     )
 
 
-def _describe_pause(observed: Observation) -> str:
-    last, namespace = observed.good_backups[-1], observed.schedule.metadata.namespace
-    retry = "" if last.contents.key_ages else "The next backup tries again to read the key ages. "
-    held, cause = observed.succession.held, HOLD_EXPLANATION
-    if all(backup.has_segments and backup.keys == 0 for backup in held):
-        cause = "Keys were written and deleted in between. Only the segments have them, so restore to a time."
-    return (
-        f"Retention is paused, and restores by scheduleRef fail, because {describe_backups([last.contents])} may lack "
-        f"the data of {describe_backups(held)}. {cause} {retry}"
-        "If data was lost, restore a backup by name. To let the earlier backups expire, run: "
-        f"kubectl annotate -n {namespace} etcdbackup {last.name} {ACCEPT_DATA}={last.cluster_id}"
-    )
-
-
-def _held_summaries(observed: Observation) -> tuple[BackupSummary, ...]:
-    names = {backup.name for backup in observed.succession.held}
-    return tuple(_backup_summary(backup) for backup in observed.backups if backup.name in names)
+def _held_summaries(observed: Observation, pause: Pause) -> tuple[BackupSummary, ...]:
+    names, folder = {backup.name for backup in pause.held}, segment_folder(observed.schedule.metadata.name)
+    own = [_backup_summary(backup) for backup in observed.backups if backup.name in names]
+    stored = [
+        BackupSummary(name=point.backup or folder, time=point.time, keys=point.keys, cluster_id=point.cluster_id)
+        for point in (*pause.histories, *pause.stored)
+        if point.backup not in names
+    ]
+    return tuple(sorted((*own, *stored), key=lambda summary: summary.time))
 
 
 def _backup_summary(backup: BackupRecord) -> BackupSummary:

@@ -36,6 +36,7 @@ class BackupReason(StrEnum):
     # Phase Failed.
     FAILED = "Failed"
     DAMAGED = "Damaged"
+    MISSING = "Missing"
     # Any phase, after the EtcdBackup was deleted.
     DELETION_BLOCKED = "DeletionBlocked"
 

@@ -13,7 +13,7 @@ from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
-from etcd_operator.core.backup.restore_history import Acceptance, split_history
+from etcd_operator.core.backup.restore_history import Acceptance, acceptances, latest_acceptances, split_history
 from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
@@ -38,6 +38,12 @@ def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
     if cluster_id and time and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id:
         return Acceptance(cluster_id=cluster_id, time=time)
     return None
+
+
+def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
+    """Return the history entries of the backup's own acceptance, and of those that it has stored."""
+    stored = acceptances(split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")))
+    return latest_acceptances(choice.entry for choice in (*stored, acceptance_of(backup)) if choice)
 
 
 def contents_of(backup: EtcdBackup) -> Contents:

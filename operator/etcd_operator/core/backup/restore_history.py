@@ -24,6 +24,8 @@ SOURCE_SUFFIX = "/source"
 ACCEPTED_SUFFIX = "/accepted"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
+#: Each backup passes on this many acceptances from the annotations of earlier ones.
+MAX_ACCEPTANCES = 16
 
 _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted))?")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
@@ -127,6 +129,13 @@ def acceptances(history: Iterable[str]) -> list[Acceptance]:
         Acceptance(cluster_id=match[1], time=datetime.fromtimestamp(int(match[2]), UTC))
         for match in filter(None, map(_ACCEPTANCE.fullmatch, history))
     ]
+
+
+def latest_acceptances(history: Iterable[str]) -> tuple[str, ...]:
+    """Return the entry of the last acceptance of each etcd cluster. It covers the earlier ones."""
+    by_cluster = {choice.cluster_id: choice for choice in sorted(acceptances(history), key=lambda choice: choice.time)}
+    latest = sorted(by_cluster.values(), key=lambda choice: (choice.time, choice.cluster_id))[-MAX_ACCEPTANCES:]
+    return tuple(choice.entry for choice in latest)
 
 
 def _sources(history: Iterable[str]) -> Iterator[tuple[str, str]]:

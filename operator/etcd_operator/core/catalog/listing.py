@@ -80,14 +80,17 @@ class Catalog:
         """Return the highest revision to which a replay can advance from the backup."""
         return self.recording.reach(timeline_of_backup(base), base.revision)
 
+    def schedules_of(self, cluster: str) -> set[str]:
+        """Return the names of the schedules that have backups of the EtcdCluster "NAMESPACE/NAME"."""
+        return {parse_schedule_name(item.name) for item in self.manifests if item.cluster_key == cluster} - {""}
+
     def of_schedule(self, schedule: str, cluster: str) -> Self:
         """Return the part that concerns a schedule of the EtcdCluster "NAMESPACE/NAME".
 
         That includes the cluster's manual backups, and those of its other schedules. A backup without a manifest is
         included unless its name is that of another schedule.
         """
-        own = [manifest for manifest in self.manifests if manifest.cluster_key == cluster]
-        schedules = {"", schedule, *(parse_schedule_name(manifest.name) for manifest in own)}
+        schedules = {"", schedule, *self.schedules_of(cluster)}
         foreign_timelines = {
             timeline_of_backup(manifest) for manifest in self.manifests if manifest.cluster_key != cluster
         }

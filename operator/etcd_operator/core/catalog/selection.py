@@ -7,7 +7,7 @@ data that this one lacks, `select` refuses, and names the candidates.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
@@ -75,6 +75,36 @@ class Point:
         return {**self.base.to_result(), "replayed_revision": replayed_revision, "time": timestamp(self.time)}
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Candidate:
+    """What the user needs to know about a point to choose it.
+
+    Attributes:
+        cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
+        name, keys: Those of the base. `name` is "" if the history has no usable backup.
+    """
+
+    cluster_id: str
+    time: datetime
+    cluster: str = ""
+    name: str = ""
+    revision: int = 0
+    keys: int = 0
+    needs_replay: bool = False
+
+    @classmethod
+    def of(cls, point: Point) -> Self:
+        return cls(
+            cluster_id=point.base.cluster_id,
+            time=point.time,
+            cluster=point.base.cluster_key,
+            name=point.base.name,
+            revision=point.revision or 0,
+            keys=point.base.keys,
+            needs_replay=point.needs_replay,
+        )
+
+
 def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
     """Return the point that the query means, or why there is none."""
     if catalog.is_empty:
@@ -97,31 +127,59 @@ def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: d
 
 def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:
     """Return the heads that have data and are not the cluster's present timeline, oldest first."""
-    heads = Timelines.of(catalog, cluster).heads()
-    return [head for head in heads if head.has_data and head.cluster_id != cluster.cluster_id]
+    timelines = Timelines.of(catalog, cluster)
+    return [head for head in timelines.heads() if timelines.has_data(head) and head.cluster_id != cluster.cluster_id]
+
+
+def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate]:
+    """Return the earlier backups because of which `select` refuses the latest point of the only head."""
+    timelines = Timelines.of(catalog, cluster)
+    heads = timelines.heads()
+    ancestry = timelines.ancestry(heads[0]) if len(heads) == 1 else []
+    if ancestry and (hidden := timelines.hidden_by(heads[0])):
+        return [last_candidate(catalog, timelines, hidden)]
+    point = _last_point(catalog, ancestry)
+    held = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
+    return [Candidate.of(_point_at(catalog, backup, backup.revision)) for backup in held]
+
+
+def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
+    """Return the last point of a timeline."""
+    point = _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None])
+    return Candidate.of(point) if point else Candidate(cluster_id=head.cluster_id, time=head.last_time)
 
 
 def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]) -> str:
     """Describe the last point of each timeline, and how to restore it."""
     timelines = Timelines.of(catalog, query.cluster)
-    descriptions = []
-    for head in heads[-MAX_CANDIDATES:]:
-        if point := _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None]):
-            descriptions.append(_describe_point(point, query))
-        else:
-            descriptions.append(f"Cluster ID {head.cluster_id}, until {timestamp(head.last_time)}: no usable backup.")
-    omitted = len(heads) - MAX_CANDIDATES
-    return sentences(*descriptions, f"To see {omitted} more, list the store's backups." if omitted > 0 else None)
+    candidates = [last_candidate(catalog, timelines, head) for head in heads[-MAX_CANDIDATES:]]
+    return describe_candidates(candidates, query, omitted=len(heads) - len(candidates))
+
+
+def describe_candidates(candidates: Iterable[Candidate], query: Query, *, omitted: int = 0) -> str:
+    """Describe each candidate, and how to restore it."""
+    descriptions = (_describe_candidate(candidate, query) for candidate in candidates)
+    return sentences(*descriptions, f"To see {omitted} more, list the store's backups." if omitted else None)
+
+
+def schedule_restore_command(namespace: str, cluster: str, schedule: str) -> str:
+    """Return the `Query.command` that restores from a schedule into the EtcdCluster `cluster`."""
+    return f"kubectl etcd restore -n {namespace} {cluster} --schedule {schedule}"
 
 
 def _describe_point(point: Point, query: Query) -> str:
-    base = point.base
-    keys = f"{base.keys} keys" + (" and later writes" if point.needs_replay else "")
-    origin = "" if base.cluster_key == query.cluster.key else f" of {base.cluster_key}"
-    facts = f"Cluster ID {base.cluster_id}{origin}, until {timestamp(point.time)}, {keys}"
+    return _describe_candidate(Candidate.of(point), query)
+
+
+def _describe_candidate(candidate: Candidate, query: Query) -> str:
+    origin = "" if candidate.cluster in ("", query.cluster.key) else f" of {candidate.cluster}"
+    facts = f"Cluster ID {candidate.cluster_id}{origin}, until {timestamp(candidate.time)}"
+    if not candidate.name:
+        return f"{facts}: no usable backup."
+    facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
     if query.command:
-        return f"{facts}: `{query.command} --from {base.name} --to {point.revision}`."
-    return f"{facts}: from.name {base.name} and from.revision {point.revision}."
+        return f"{facts}: `{query.command} --from {candidate.name} --to {candidate.revision}`."
+    return f"{facts}: from.name {candidate.name} and from.revision {candidate.revision}."
 
 
 def _refuse(code: ErrorCode, *parts: str) -> Failed:

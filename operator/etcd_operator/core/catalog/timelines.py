@@ -138,9 +138,13 @@ class Timelines:
         A cluster that was created again and is still empty does not compete with data. Nor does a child that has stored
         nothing, unless it has taken the place of its parent.
         """
-        open_timelines = [timeline for timeline in self.all if not self._has_ended(timeline)]
+        open_timelines = [timeline for timeline in self.all if not self.has_ended(timeline)]
         heads = [timeline for timeline in open_timelines if timeline.is_stored or self._has_taken_over(timeline)]
-        return [timeline for timeline in heads if timeline.has_data or self._fork_of(timeline)] or heads[-1:]
+        return list(filter(self.has_data, heads)) or heads[-1:]
+
+    def has_data(self, timeline: Timeline) -> bool:
+        """Whether the timeline has stored keys, or has inherited those of a parent."""
+        return timeline.has_data or self._fork_of(timeline) is not None
 
     def ancestry(self, timeline: Timeline) -> list[Ancestor]:
         """Return the timeline, and then those that its data comes from, as far as they are known."""
@@ -164,7 +168,7 @@ class Timelines:
         choices = (choice for history in self.histories.values() for choice in _choices(history))
         return max((choice.time for choice in choices if choice.cluster_id in cluster_ids), default=None)
 
-    def _has_ended(self, timeline: Timeline) -> bool:
+    def has_ended(self, timeline: Timeline) -> bool:
         if (timeline.cluster_id, timeline.cluster) == (self.known.cluster_id, self.known.key):
             return False
         return any(self._is_ended_by(cluster, timeline) for cluster in self.histories)
@@ -185,7 +189,7 @@ class Timelines:
     def _has_taken_over(self, timeline: Timeline) -> bool:
         stored = (ancestor.timeline for ancestor in self.ancestry(timeline) if ancestor.timeline.is_stored)
         parent = next(stored, None)
-        return parent is not None and self._has_ended(parent)
+        return parent is not None and self.has_ended(parent)
 
     def _fork_of(self, timeline: Timeline) -> Fork | None:
         history = self.histories.get(timeline.cluster, ())

@@ -1,7 +1,7 @@
 """The tasks that the operator gives to the recorder and to a replay test, and the report that the recorder serves."""
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from etcd_operator.core.continuous.segments import Recording, Span
 
@@ -16,6 +16,7 @@ class RecorderTask:
     """What to record.
 
     Attributes:
+        cluster: The name of the EtcdCluster.
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
         recipients: The age public keys to encrypt for. Empty for no encryption.
@@ -23,10 +24,26 @@ class RecorderTask:
 
     namespace: str
     schedule: str
+    cluster: str = ""
     address: str
     certificate: str = ""
     recipients: tuple[str, ...] = ()
     interval_seconds: float
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Listing:
+    """The backups that a recorder has found in the store. A field is None if the store has too many files.
+
+    Attributes:
+        age_seconds: The time since the listing began. Unlike a timestamp, it does not depend on the node's clock.
+        present: See `core.backup.presence`.
+        catalog: See `core.catalog.summary`.
+    """
+
+    age_seconds: float = 0.0
+    present: tuple[str, ...] | None = None
+    catalog: dict[str, Any] | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -35,6 +52,7 @@ class RecorderReport:
 
     Attributes:
         recording: What is in the store, or None until the store has been listed.
+        listing: None until the backups have been listed too.
         idle: The time since the last stored segment in which etcd had no writes. Its timeline is being recorded. None
             until the recorder has caught up with that timeline.
         lag_seconds: The age of the oldest write that may be missing from the store.
@@ -42,6 +60,7 @@ class RecorderReport:
     """
 
     recording: Recording | None = None
+    listing: Listing | None = None
     idle: Span | None = None
     lag_seconds: float = 0.0
     problem: str = ""

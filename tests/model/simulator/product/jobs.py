@@ -11,7 +11,7 @@ from typing import Any, cast
 from unittest.mock import patch
 
 from etcd_operator.agent.backup import save, source
-from etcd_operator.agent.backup.check import check
+from etcd_operator.agent.backup.check import check, summarize_store
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.errors import AgentError
@@ -58,6 +58,9 @@ class KeyReader:
 
     async def count(self, endpoint: Endpoint, **_: Any) -> tuple[int, int]:
         return len(self._pairs), self._revision
+
+    async def lease_ids(self, endpoint: Endpoint) -> tuple[int, ...]:
+        return ()
 
     async def range(self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, **_: Any) -> Page:
         if self._times_out:
@@ -177,8 +180,7 @@ class Jobs:
         environment = {item["name"]: item.get("value", "") for item in container["env"]}
         work: Coroutine[Any, Any, dict[str, Any] | None]
         if "check-store" in container["command"]:
-            needs_deletion = "--needs-deletion" in container["command"]
-            work = check(self._bucket, environment[NAME_VARIABLE], needs_deletion=needs_deletion)
+            work = self._check_store(container["command"], environment[NAME_VARIABLE])
         elif container["command"][-1] == "select":
             work = self._downloads.select(container)
         elif "restore-keys" in container["command"]:
@@ -196,6 +198,11 @@ class Jobs:
                 return agent_result(run_async(work) or {})
             except AgentError as error:
                 return agent_error(str(error), retryable=error.retryable, code=error.code)
+
+    async def _check_store(self, command: list[str], name: str) -> dict[str, Any]:
+        options = dict(argument.partition("=")[::2] for argument in command)
+        await check(self._bucket, name, needs_deletion="--needs-deletion" in options)
+        return await summarize_store(self._bucket, options["--schedule"], options["--cluster"])
 
     async def _remove(self, environment: Mapping[str, str]) -> dict[str, Any]:
         result = await remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])

@@ -13,7 +13,7 @@ from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.apiserver.identity import client_secret_of
-from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_schedule_name
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.continuous.windows import Base, find_windows
@@ -272,7 +272,20 @@ class Promises:
             return
         successors = [other for other in self._world.bucket.history if _can_replace(other, deleted)]
         required = self._ledger.fewest_backups.get(deleted.manifest.cluster, 1)
+        if is_extra_base(name) and self._is_reached_by_earlier_base(deleted):
+            required = 1
         require(6, len(successors) >= required, f"{name} expired with only {len(successors)} useful successors")
+
+    def _is_reached_by_earlier_base(self, backup: StoredBackup) -> bool:
+        """Whether the store can still give exactly the data of this backup without it."""
+        bucket, base = self._world.bucket, Base.of(backup.manifest)
+        recording = Recording().with_files(file.partition("/")[2] for file in bucket.segment_names())
+        others = (Base.of(other.manifest) for other in bucket.backups.values() if other is not backup)
+        return any(
+            other.timeline == base.timeline
+            and other.revision <= base.revision <= recording.reach(other.timeline, other.revision)
+            for other in others
+        )
 
     # --- Promise 7: a refusal grants nothing
 

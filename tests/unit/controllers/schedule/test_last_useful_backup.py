@@ -1,20 +1,20 @@
 """Retention never trades data for backups that lack it, and nothing restores such a backup by default."""
 
-import asyncio
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import chain
 from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.restore import RestoreRequest
-from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.backup.restorable import contents_of
+from etcd_operator.core.catalog.selection import Point, Query, select
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, RESTORE_HISTORY, Manifest
-from etcd_operator.runtime.clock import Clock
-from etcd_operator.runtime.controller import Key
-from support.fakes.context import make_context
-from support.restores import manifest as restore
+from support.catalogs import START, catalog
+from support.catalogs import backup as stored_backup
 from support.schedules import NOW, manifest
 from unit.controllers.schedule.test_controller import HALF_AN_HOUR, World, import_backup
 
@@ -67,15 +67,20 @@ class Scheduled(World):
         assert gauge == is_reported
         return is_reported
 
-    def restore_status(self) -> Manifest:
-        """Reconcile an EtcdRestore with `scheduleRef`, and return its status."""
-        if ("EtcdRestore", "ns", "back") not in self.objects:
-            self.put(restore(safetySnapshot=False, **{"from": {"scheduleRef": {"name": "a"}}}))
-        controller = EtcdRestoreController(make_context(self, clock=Clock(now=lambda: self.at)))
-        for _ in range(4):
-            asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", "back"), changed=True))
-        status: Manifest = self.named("EtcdRestore", "back")["status"]
-        return status
+    def select_latest(self) -> Point | Failed:
+        """Return what a restore by `scheduleRef` selects from a store that has the retained backups."""
+        stored = []
+        for raw in self.retained():
+            contents = contents_of(EtcdBackup.model_validate(raw))
+            minute = (datetime.fromisoformat(raw["metadata"]["creationTimestamp"]) - START) // timedelta(minutes=1)
+            fields = {"name": contents.name, "keys": contents.keys, "key_ages": contents.key_ages}
+            stored.append(stored_backup(contents.cluster_id, minute, contents.revision or 0, **fields))
+        cluster = KnownCluster(key="ns/a", cluster_id=self.cluster_id, history=self.history)
+        return select(catalog(*stored), Query(cluster=cluster, schedule="a"), self.at)
+
+    def refusal(self) -> str:
+        choice = self.select_latest()
+        return choice.message if isinstance(choice, Failed) else ""
 
 
 @pytest.mark.parametrize("retention", RETENTIONS, ids=str)
@@ -107,7 +112,7 @@ def test_replaced_keys_pause_retention(survivors: int, new_keys: int) -> None:
     for revision in (50_000, 50_001):
         run_with_keys(world, revision, range(survivors), range(1000, 1000 + new_keys))
     assert (len(world.retained()), world.is_paused()) == (3, True)
-    assert world.restore_status()["phase"] == "Failed"
+    assert world.refusal()
     world.accept(world.retained()[-1])
     assert (len(world.retained()), world.is_paused()) == (1, False)
 
@@ -133,8 +138,8 @@ def test_message_explains_a_pause_between_backups_of_equal_size() -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))
     run_with_keys(world, 1900, range(1000, 1900))
-    for status in (world.named("EtcdBackupSchedule", "a")["status"], world.restore_status()):
-        assert "deleted or replaced" in status["message"]
+    for message in (world.named("EtcdBackupSchedule", "a")["status"]["message"], world.refusal()):
+        assert "deleted or replaced" in message
 
 
 @pytest.mark.parametrize(("created_at", "stays_paused"), [(range(900), False), (range(1000, 1900), True)])
@@ -143,7 +148,7 @@ def test_unknown_key_ages_pause_retention_until_a_backup_has_them(created_at: ra
     run_with_keys(world, 900, range(900))
     world.run(901, 902, revision=1900, keyAges=None)
     assert (world.retained_keys(), world.is_paused()) == ([900, 901, 902], True)
-    assert world.restore_status()["phase"] == "Failed"
+    assert world.refusal()
     run_with_keys(world, 2000, created_at)
     assert world.is_paused() == stays_paused
 
@@ -155,7 +160,7 @@ def test_backup_with_unknown_key_ages_is_offered_beside_the_last_checked_one() -
     world.run(0, revision=5001, keyAges=None)
     status = world.named("EtcdBackupSchedule", "a")["status"]
     assert [backup["keys"] for backup in status["heldBackups"]] == [200, 5000]
-    assert "the key count fell by half" in status["message"]
+    assert "most keys without a lease were deleted" in status["message"]
 
 
 def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
@@ -376,7 +381,7 @@ def test_recreated_backup_with_unknown_contents_is_not_passed_over(state: str) -
     world = Scheduled()
     import_backup(world, 12, state)
     world.run(0)
-    assert world.restore_status()["phase"] == "Failed"
+    assert world.is_paused()
 
 
 def test_run_that_finds_its_name_in_the_store_does_not_count_as_recent() -> None:
@@ -400,26 +405,50 @@ def test_operator_clock_that_is_behind_does_not_reorder_backups(keys: int, retai
     assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-1030"
 
 
-@pytest.mark.parametrize("cluster_id", ["e1", "e2"], ids=["emptied", "recreated"])
-def test_ambiguous_restore_lists_the_candidates_and_never_runs(cluster_id: str) -> None:
+def test_refusal_after_a_collapse_lists_the_candidates() -> None:
     world = Scheduled(keepLast=2)
-    world.run(900, 901)
-    world.switch_data(cluster_id)
-    world.run(0, 0)
-    status = world.restore_status()
-    assert (status["phase"], status.get("backup")) == ("Failed", None)
-    assert "a-20261121-0930 (901 keys" in status["message"]
-    assert "a-20261121-1030 (0 keys" in status["message"]
-    world.accept(world.retained()[-1])
-    assert world.restore_status()["phase"] == "Failed"
-    request = RestoreRequest.from_annotations(world.named("EtcdCluster", "a")["metadata"]["annotations"])
-    assert request is not None, "the failure is added to the cluster's history"
-    assert (request.location, request.rollback, request.expires_at) == (None, False, world.at)
+    world.run(900, 901, 0, 0)
+    assert "901 keys: from.name a-20261121-0930" in world.refusal()
+    assert "0 keys: from.name a-20261121-1030" in world.refusal()
 
 
-def test_recreated_cluster_is_restored_from_the_only_data_that_was_backed_up() -> None:
+@pytest.mark.parametrize("later_runs", [(), (0, 0)])
+def test_recreated_empty_cluster_is_restored_from_the_only_data_that_was_backed_up(later_runs: tuple[int, ...]) -> None:
     world = Scheduled()
     world.run(900)
     world.switch_data("e2")
+    world.run(*later_runs)
+    point = world.select_latest()
+    assert isinstance(point, Point)
+    assert point.base.name == "a-20261121-0900"
+
+
+@pytest.mark.parametrize(("fork", "is_paused"), [("e1.1.e2", False), ("e1.2.e2", True), ("e1.end.e2", True)])
+def test_report_ends_at_once_with_a_restore_to_before_the_loss(fork: str, is_paused: bool) -> None:
+    world = Scheduled()
+    world.run(900, 0)
+    world.switch_data("e2", "e1/replaced", f"{fork}.{int(world.at.timestamp())}/source")
     world.reconcile()
-    assert world.restore_status()["backup"] == "a-20261121-0900"
+    assert (world.retained_keys(), world.is_paused()) == ([900, 0], is_paused)
+
+
+def test_expired_events_neither_pause_retention_nor_refuse_a_restore() -> None:
+    world = Scheduled()
+    run_with_keys(world, 300, range(100), leased=110)
+    world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 2}}})
+    run_with_keys(world, 500, range(100))
+    assert (world.is_paused(), world.refusal()) == (False, "")
+
+
+@pytest.mark.parametrize(("keys", "retained", "is_paused"), [(900, [900, 50, 900], False), (0, [900, 50, 0], True)])
+def test_chosen_restore_gives_up_the_other_data_but_not_its_own(
+    keys: int, retained: list[int], is_paused: bool
+) -> None:
+    world = Scheduled()
+    world.run(900)
+    world.switch_data("e2")
+    world.run(50)
+    time = int(world.at.timestamp()) + 60
+    world.switch_data("e3", "e2/replaced", f"e1.1.e3.{time}/source", f"e3.{time}/accepted")
+    world.run(keys)
+    assert (world.retained_keys(), world.is_paused()) == (retained, is_paused)

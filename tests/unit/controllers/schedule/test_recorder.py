@@ -52,7 +52,7 @@ def recording_until(revision: int, *backups: BackupRecord) -> Observation:
 
 @pytest.mark.parametrize(
     ("base_revision", "revision", "is_due"),
-    [(400_000, 699_999, False), (400_000, 700_000, True), (100, 199, False), (100, 200, True), (99, 101, True)],
+    [(10**8, 11 * 10**7 - 1, False), (10**8, 11 * 10**7, True), (100, 999, False), (100, 1000, True), (99, 101, True)],
 )
 def test_extra_base_follows_a_gap_or_many_revisions(base_revision: int, revision: int, is_due: bool) -> None:
     assert bool(find_extra_base(recording_until(revision, make_backup(revision=base_revision)))) == is_due

@@ -8,7 +8,8 @@ from etcd_operator.controllers.backup.plan.preconditions import find_problem
 from etcd_operator.controllers.backup.resources import build_lookup_job, build_save_job
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
-from etcd_operator.core.backup.restore_history import cluster_id_entries, format_history
+from etcd_operator.core.backup.missing import set_presence
+from etcd_operator.core.backup.restore_history import format_history
 from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.helper.status import has_sidecars
 from etcd_operator.core.kube.conditions import Event
@@ -51,7 +52,13 @@ def _start_job(observed: Observation) -> tuple[Step, ...]:
         message = "Looking up the stored backup of this recreated EtcdBackup."
     else:
         assert observed.cluster is not None
-        job = build_save_job(observed.backup, observed.cluster, image=observed.image)
+        job = build_save_job(
+            observed.backup,
+            observed.cluster,
+            image=observed.image,
+            history=observed.history,
+            expected=observed.expected,
+        )
         message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."
     create = Create(manifest=job, event=Event(type="Normal", reason="Started", message=message))
     return (*apply_policy(observed, job), *_record_cluster(observed), create)
@@ -65,9 +72,8 @@ def _record_cluster(observed: Observation) -> tuple[Step, ...]:
     annotations = {}
     if inherited := inherited_settings_annotation(cluster.spec):
         annotations[INHERITED_SETTINGS] = inherited
-    history = cluster_id_entries(cluster.status.restore_history or ())
-    if history and not is_recreated(observed.backup):
-        annotations[RESTORE_HISTORY] = format_history(history)
+    if observed.history and not is_recreated(observed.backup):
+        annotations[RESTORE_HISTORY] = format_history(observed.history)
     return update_metadata(observed.backup, annotations=annotations)
 
 
@@ -76,6 +82,8 @@ def _finish(observed: Observation) -> BackupPlan:
     backup = observed.backup
     steps = delete_job(observed.job) if observed.lost_node else ()  # Otherwise the Job retries when the node returns.
     steps += (delete_policy(observed),)
+    # These precede the status, so that a schedule does not count on missing backups when it sees this one complete.
+    steps += tuple(set_presence(raw, is_present=is_present, at=observed.at) for raw, is_present in observed.refuted)
     if not has_unreadable_id(backup):
         steps += update_metadata(backup, annotations={BACKUP_ID: backup_id_annotation(backup, observed.backup_id)})
     # A user's sidecar would run until the Job's deadline, and a test restore that lacks the private key is retried.

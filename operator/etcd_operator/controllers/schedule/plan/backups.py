@@ -8,8 +8,9 @@ from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord
 from etcd_operator.core.backup.identity import is_recreated
+from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.reasons import BackupReason
-from etcd_operator.core.backup.restorable import contents_of
+from etcd_operator.core.backup.restorable import accepted_entries, contents_of
 from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_scheduled_time, scheduled_name
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.kube.names import GROUP, PRUNE_SEGMENTS, REPLACES_ANNOTATION, Manifest
@@ -85,6 +86,10 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         store=store_identity(etcd_backup.spec.store),
         recipients=etcd_backup.spec.recipients,
         etcd_version=status.etcd_version or "",
+        started_at=status.started_at,
+        presence=Presence.of(etcd_backup),
+        accepted=accepted_entries(etcd_backup),
+        catalog=status.catalog,
     )
 
 

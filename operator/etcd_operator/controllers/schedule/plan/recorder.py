@@ -1,7 +1,7 @@
 """Runs the recorder of a schedule, starts the extra bases that it needs, and explains why it does not record."""
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from itertools import takewhile
 
 from etcd_operator.controllers.schedule.plan.runs import Run
@@ -30,11 +30,16 @@ from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, Step
 
-#: A replay of this many revisions takes a few minutes. After them, a new base is faster.
-MAX_REPLAY_REVISIONS = 300_000
+#: A replay merges about 30,000 revisions per second, and takes five minutes for this many.
+MAX_REPLAY_REVISIONS = 10_000_000
+#: A new cluster gets another base when its revision has grown by this factor.
+MAX_REVISION_GROWTH = 10
 #: The least time between an extra base and the previous one, and after a backup that failed.
 EXTRA_BASE_INTERVAL, FAILED_BASE_INTERVAL = timedelta(minutes=1), timedelta(minutes=5)
 MAX_BASE_DOUBLINGS = 8
+#: Beyond `PROMPT_EXTRA_BASES` in this period, each extra base quadruples the interval, up to the maximum.
+REPEATED_BASE_PERIOD, MAX_EXTRA_BASE_INTERVAL = timedelta(hours=12), timedelta(hours=1)
+PROMPT_EXTRA_BASES = 3
 #: How long a new pod or a new timeline may take to be recorded before the schedule is Degraded.
 START_GRACE_PERIOD = timedelta(minutes=1)
 #: How often the recorder is asked for its report while it is current, while it starts, and during a problem.
@@ -101,22 +106,41 @@ def _describe_obstacle(observed: Observation) -> str:
 
 
 def find_extra_base(observed: Observation) -> Run | None:
-    """Return a backup to take if the recorded revisions have no sufficient base."""
-    span = current_span(observed)
-    if span is None or observed.running_backups:
+    """Return a backup to take if the recorded revisions have no sufficient base, or if the last backup is missing."""
+    if observed.running_backups or not _needs_base(observed):
         return None
-    if any(_is_sufficient(observed, backup, span) for backup in observed.base_backups):
-        return None
+    not_before = next_base_time(observed)
+    return Run(scheduled_at=observed.at, is_extra=True) if not_before is None or not_before <= observed.at else None
+
+
+def _needs_base(observed: Observation) -> bool:
+    if span := current_span(observed):
+        return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
+    can_run = not observed.is_suspended and observed.cluster_spec is not None
+    return can_run and bool(observed.backups) and observed.backups[-1].is_missing
+
+
+def next_base_time(observed: Observation) -> datetime | None:
+    """Return the earliest time for an extra base, or None if none is needed or nothing delays it."""
     last = observed.backups[-1] if observed.backups else None
-    # Retention keeps a backup that is stored but corrupt or unverified. Repeating it at a fixed rate fills the store.
-    stored_in_vain = sum(backup.completed for backup in takewhile(lambda item: not item.good, observed.backups[::-1]))
-    delay = FAILED_BASE_INTERVAL * 2 ** min(stored_in_vain, MAX_BASE_DOUBLINGS)
-    if last and not last.good and observed.at - last.created_at < delay:
+    if last is None or not _needs_base(observed):
         return None
-    is_repeated = last and last.is_extra and last.cluster_id == observed.cluster.cluster_id
-    if last and is_repeated and observed.at - last.created_at < EXTRA_BASE_INTERVAL:
+    if not last.good:
+        # Retention keeps a backup that is stored but corrupt or unverified. Repeating it would fill the store.
+        unusable = takewhile(lambda item: not item.good, observed.backups[::-1])
+        stored_in_vain = sum(backup.completed for backup in unusable)
+        return last.created_at + FAILED_BASE_INTERVAL * (1 << min(stored_in_vain, MAX_BASE_DOUBLINGS))
+    if not last.is_extra or last.cluster_id != observed.cluster.cluster_id:
         return None
-    return Run(scheduled_at=observed.at, is_extra=True)
+    return last.created_at + _extra_base_interval(observed)
+
+
+def _extra_base_interval(observed: Observation) -> timedelta:
+    """Slow down if the recorder keeps losing its place, because each gap needs a base of its own."""
+    recent = (backup for backup in observed.base_backups if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
+    count = sum(backup.is_extra and backup.cluster_id == observed.cluster.cluster_id for backup in recent)
+    excess = min(max(count - PROMPT_EXTRA_BASES, 0), MAX_BASE_DOUBLINGS)
+    return min(EXTRA_BASE_INTERVAL * (1 << 2 * excess), MAX_EXTRA_BASE_INTERVAL)
 
 
 def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> bool:
@@ -126,7 +150,7 @@ def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> b
         base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
     )
     # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
-    is_recent = span.last_revision - base.revision < min(base.revision, MAX_REPLAY_REVISIONS)
+    is_recent = span.last_revision < min(MAX_REVISION_GROWTH * base.revision, base.revision + MAX_REPLAY_REVISIONS)
     return is_reachable and is_recent and set(backup.recipients) == set(observed.schedule.spec.recipients)
 
 
@@ -138,9 +162,15 @@ def find_recording_problem(observed: Observation) -> Problem | None:
         return _waiting(f"Waiting for EtcdCluster {observed.schedule.spec.cluster_ref.name} to serve clients.")
     if current_span(observed) is None:
         return _describe_recorder(observed)
-    if not any(window.end is None for window in recovery_windows(observed)):
-        return _waiting("Waiting for a backup from which the recorded revisions can be replayed.")
-    return None
+    if any(window.end is None for window in recovery_windows(observed)):
+        return None
+    not_before = next_base_time(observed)
+    if not_before and not_before > observed.at and _extra_base_interval(observed) > EXTRA_BASE_INTERVAL:
+        return not_recording(
+            "The recording keeps having gaps, and each needs a new base. The next one starts at "
+            f"{not_before:%Y-%m-%d %H:%M} UTC. Check the log of Deployment {recorder_name(observed.schedule)}."
+        )
+    return _waiting("Waiting for a backup from which the recorded revisions can be replayed.")
 
 
 def _describe_recorder(observed: Observation) -> Problem:

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.backups import build_backup
+from etcd_operator.controllers.schedule.plan.catalog import find_pause
+from etcd_operator.controllers.schedule.plan.extra_bases import surplus_bases
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
 from etcd_operator.controllers.schedule.plan.replay_test import untested_bases
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
@@ -63,13 +65,17 @@ def locked_backups(observed: Observation, timetable: Timetable) -> list[BackupRe
 
 
 def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[BackupRecord, ...]:
-    spec = observed.schedule.spec
-    expired = expired_backups(observed.backups, spec.retention, timetable, observed.succession)
-    needed = list(untested_bases(observed) or ())
-    if spec.continuous.enabled and spec.retention and spec.retention.max_age:
+    spec, succession = observed.schedule.spec, observed.succession
+    if spec.retention is None or succession.held or find_pause(observed):
+        return ()
+    expired = expired_backups(observed.backups, spec.retention, timetable, succession)
+    if spec.continuous.enabled and spec.retention.max_age:
         # The oldest moment within maxAge is replayed from a base that is older.
-        needed += [record for record in expired if record.good and not record.terminating][-1:]
-    return tuple(record for record in expired if record not in needed)
+        oldest_base = [record for record in expired if record.good and not record.terminating][-1:]
+        expired = tuple(record for record in expired if record not in oldest_base)
+    untested = untested_bases(observed) or ()
+    obsolete = (*expired, *surplus_bases(observed, spec.retention, expired))
+    return tuple(record for record in obsolete if record not in untested)
 
 
 def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> tuple[Step, ...]:
@@ -80,6 +86,8 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     bases = [item for item in remaining if not item.has_released_segments]
     # A reference outlives its period only for comparisons. It would keep all later segments forever.
     references = observed.succession.references
+    if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
+        return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = [item for item in bases if item.name in references and item.revision < record.revision]
     first_needed = min((item.revision for item in bases if item not in outlived), default=None)
     if first_needed is None:

@@ -1,16 +1,19 @@
 """Tests a new or changed store at once, so that a mistake does not stay hidden until the next run.
 
 No backup waits for the result. The pod writes, reads and deletes a small file, and repeats that until it succeeds.
+It then reports what the store already has.
 """
 
 from dataclasses import replace
 
+from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.resources import may_have_egress_rules
 from etcd_operator.controllers.schedule.state.observation import Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreTask, store_pod_name
+from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import helper_settings, layer_settings
 from etcd_operator.core.problem import Problem, sentences
@@ -19,11 +22,16 @@ from etcd_operator.core.steps import Plan
 
 def store_check_task(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> StoreTask:
     """Describe the test. Its pod has the same settings and network access as those of the schedule's backups."""
-    spec = schedule.spec
+    spec, metadata = schedule.spec, schedule.metadata
+    arguments = (
+        "check-store",
+        f"--schedule={metadata.name}",
+        f"--cluster={metadata.namespace}/{spec.cluster_ref.name}",
+    )
     return StoreTask(
         name=store_pod_name(schedule),
         store=spec.store,
-        arguments=("check-store", "--needs-deletion") if spec.retention else ("check-store",),
+        arguments=(*arguments, "--needs-deletion") if spec.retention else arguments,
         settings=layer_settings(helper_settings(cluster), spec.helpers),
         access=cluster.access if may_have_egress_rules(schedule, cluster) else None,
     )
@@ -35,6 +43,19 @@ def checked_store(observed: Observation) -> str | None:
     if check and isinstance(check.result, Succeeded):
         return check.task.id
     return observed.schedule.status.checked_store
+
+
+def checked_catalog(observed: Observation) -> CatalogSummary | None:
+    """Return the value of `status.catalog`: what the test found in the present store, until a backup has listed it."""
+    check, status = observed.store_check, observed.schedule.status
+    if status.checked_store == store_check_task(observed.schedule, EtcdClusterSpec()).id:
+        catalog = status.catalog
+    elif check and isinstance(check.result, Succeeded):
+        catalog = parse_summary(check.result.result.get("catalog"), observed.at)
+    else:
+        return None
+    later = observed.backup_catalog
+    return None if catalog and later and later.time >= catalog.time else catalog
 
 
 def plan_store_check(observed: Observation) -> Plan:

@@ -5,12 +5,17 @@ from datetime import datetime, timedelta
 from typing import Literal
 from zlib import crc32
 
+from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.missing import Presence
+from etcd_operator.core.backup.restore_history import acceptances, forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
+from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.etcd.model import version_key
@@ -47,6 +52,9 @@ class BackupRecord:
         is_extra: Continuous backup needed it as a base. It is not a run of the timetable.
         has_released_segments: Retention has deleted the segments that follow it.
         store: See `store_identity`.
+        presence: None unless the backup is complete or its files are missing.
+        accepted: See `accepted_entries`.
+        catalog: What its pod found in the store.
     """
 
     name: str
@@ -82,6 +90,19 @@ class BackupRecord:
     etcd_version: str = ""
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
+    started_at: datetime | None = None
+    presence: Presence | None = None
+    accepted: tuple[str, ...] = ()
+    catalog: CatalogSummary | None = None
+
+    @property
+    def taken_at(self) -> datetime:
+        """The time that the store has for the backup."""
+        return self.started_at or self.created_at
+
+    @property
+    def is_missing(self) -> bool:
+        return self.presence is not None and not self.presence.is_present
 
     def is_locked(self, at: datetime) -> bool:
         """Return whether the store's lock lasts until that time. Its clock may be behind, so this adds a margin."""
@@ -98,6 +119,7 @@ class RecorderState:
         pod, warnings: The newest pod, and its Warning events if it has not started.
         report: The response of a pod, or None if none responded.
         recording: The segments that were last reported, possibly in an earlier reconcile. None if they are unknown.
+        catalog: The summary that was last reported, likewise.
     """
 
     image: str = ""
@@ -108,6 +130,7 @@ class RecorderState:
     warnings: tuple[WarningEvent, ...] = ()
     report: RecorderReport | None = None
     recording: Recording | None = None
+    catalog: CatalogSummary | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -123,6 +146,8 @@ class Observation:
     cluster: EtcdClusterStatus = field(default_factory=EtcdClusterStatus)
     #: None if the EtcdCluster does not exist.
     cluster_spec: EtcdClusterSpec | None = field(default_factory=EtcdClusterSpec)
+    #: The acceptances on all EtcdBackups of the cluster. They are read only if retention would otherwise pause.
+    accepted: tuple[str, ...] = ()
     #: The test of the store. None if the status records its success and its pod is gone.
     store_check: StoreRun | None = None
     recorder: RecorderState = RecorderState()
@@ -179,16 +204,22 @@ class Observation:
         return tuple(item for item in stored if not version or version_key(item.etcd_version)[:2] <= version)
 
     @property
-    def last_good(self) -> BackupRecord | None:
-        """The backup that a restore by `scheduleRef` uses, unless `succession` holds an earlier one.
+    def backup_catalog(self) -> CatalogSummary | None:
+        """What the last backup that listed the present store has found."""
+        store = store_identity(self.schedule.spec.store)
+        return next((item.catalog for item in reversed(self.backups) if item.catalog and item.store == store), None)
 
-        None if there is no good backup, or while a newer, recreated EtcdBackup is still looking for its stored data.
-        """
-        if not self.good_backups:
-            return None
-        last = self.good_backups[-1]
-        newer = self.backups[self.backups.index(last) + 1 :]
-        return None if any(backup.recreated and backup.running and not backup.terminating for backup in newer) else last
+    @property
+    def known_cluster(self) -> KnownCluster:
+        key = f"{self.schedule.metadata.namespace}/{self.schedule.spec.cluster_ref.name}"
+        entries = (entry for backup in self.backups for entry in backup.accepted)
+        return KnownCluster.of(key, self.cluster, {*entries, *self.accepted})
+
+    @property
+    def accepted_at(self) -> datetime | None:
+        """The last time at which the user chose the cluster's data over all that it had before."""
+        choices, lineage = acceptances(self.known_cluster.history), cluster_lineage(self.cluster)
+        return max((choice.time for choice in choices if choice.cluster_id in lineage), default=None)
 
     @property
     def succession(self) -> Succession:
@@ -200,14 +231,33 @@ class Observation:
         good = self.good_backups
         if not good:
             return Succession()
-        backups = [backup for backup in self.backups[: self.backups.index(good[-1]) + 1] if not backup.terminating]
+        backups = self.backups[: self.backups.index(good[-1]) + 1]
+        backups = tuple(backup for backup in backups if not backup.terminating and not backup.is_missing)
         names = {backup.name for backup in good}
         names |= {backup.name for backup in backups if backup.completed and not backup.good}
         recreated = [backup for backup in backups if backup.recreated]
         if recreated and not recreated[-1].completed:
             names.add(recreated[-1].name)
-        contents = (backup.contents for backup in backups if backup.name in names)
-        return compare_backups([replace(item, has_segments=self.has_segments) for item in contents])
+        series = [replace(item.contents, has_segments=self.has_segments) for item in backups if item.name in names]
+        whole, accepted_at = compare_backups(series), self.accepted_at
+        later = {backup.name for backup in backups if accepted_at and backup.taken_at >= accepted_at} & names
+        if accepted_at is None or not later:
+            return whole
+        chosen = [contents for contents in series if contents.name in later]
+        restored = self._restored_backup(series, chosen, accepted_at)
+        succession = compare_backups([restored, *chosen], are_related=True) if restored else compare_backups(chosen)
+        # After a restore of a held backup, those that lacked its data must still not cause it to expire.
+        return replace(succession, deficient=succession.deficient | (whole.deficient - later))
+
+    def _restored_backup(
+        self, series: list[Contents], chosen: list[Contents], accepted_at: datetime
+    ) -> Contents | None:
+        """Return the backup that the user chose by restoring it, if all of `chosen` have that restored data."""
+        for fork in forks(self.known_cluster.history):
+            if fork.revision and accepted_at <= fork.time and {item.cluster_id for item in chosen} == {fork.child}:
+                parents = (item for item in reversed(series) if item.cluster_id == fork.parent)
+                return next((item for item in parents if (item.revision or 0) <= fork.revision), None)
+        return None
 
     @property
     def running_backups(self) -> tuple[BackupRecord, ...]:

@@ -8,7 +8,14 @@ from itertools import pairwise
 from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.core.continuous.segments import Span, cluster_id_of, from_milliseconds, timeline_of, to_milliseconds
+from etcd_operator.core.continuous.segments import (
+    Recording,
+    Span,
+    cluster_id_of,
+    from_milliseconds,
+    timeline_of,
+    to_milliseconds,
+)
 from etcd_operator.core.continuous.windows import Base, Window, find_windows
 
 #: How far beyond its interval the recorder may be behind before it counts as stopped. This covers an election, a
@@ -54,12 +61,11 @@ def bases(observed: Observation) -> list[Base]:
 
 def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
     """Return the value of `status.recoveryWindows`."""
-    recording, span = observed.recorder.recording, current_span(observed)
+    recording, span = replayable_recording(observed), current_span(observed)
     if recording is None:
         return tuple(
             filter(None, (_keep(observed, window) for window in observed.schedule.status.recovery_windows or ()))
         )
-    recording = replace(recording, invalid=(*recording.invalid, *_failed_test_spans(observed)))
     windows = find_windows(bases(observed), recording.with_spans([span] if span else []))
     return tuple(
         RecoveryWindow(
@@ -70,6 +76,12 @@ def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
         )
         for window in windows[-MAX_RECOVERY_WINDOWS:]
     )
+
+
+def replayable_recording(observed: Observation) -> Recording | None:
+    """Return the reported segments with all that is known to be invalid, or None if they are unknown."""
+    recording = observed.recorder.recording
+    return recording and replace(recording, invalid=(*recording.invalid, *_failed_test_spans(observed)))
 
 
 def _failed_test_spans(observed: Observation) -> Iterator[Span]:

@@ -1,0 +1,43 @@
+"""What a pod of a schedule has found in its store."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from etcd_operator.api.base import ATOMIC, ApiModel, Time
+from etcd_operator.api.limits import ShortText, Truncated
+
+
+class StoredPoint(ApiModel):
+    """The last point that can be restored from a history or a backup."""
+
+    cluster_id: Annotated[ShortText, Field(alias="clusterID")]
+    """etcd's cluster ID in hexadecimal."""
+    last_time: Time
+    """Last time at which the history is known to have existed."""
+    time: Time
+    """Time of the point."""
+    backup: ShortText | None = None
+    """Name of the stored backup to start from. Omitted if the history has no usable backup."""
+    revision: int = 0
+    """Revision of the point."""
+    keys: int = 0
+    """Number of keys in the backup."""
+    needs_replay: bool | None = None
+    """Whether the point includes writes that were recorded after the backup."""
+
+
+_Points = Annotated[tuple[StoredPoint, ...], Truncated(8), Field(json_schema_extra=ATOMIC)]
+
+
+class CatalogSummary(ApiModel):
+    """What the store had of the EtcdCluster when it was listed."""
+
+    time: Time
+    """Time when the operator received the summary."""
+    histories: _Points | None = None
+    """The histories that have data and that nothing has superseded, oldest first. Normally there is one."""
+    omitted_histories: int | None = None
+    """Number of earlier histories that are not listed."""
+    held_backups: _Points | None = None
+    """Backups whose data the latest point of the only history may lack."""

@@ -1,0 +1,45 @@
+"""Decides which extra bases expire before their time. Unlike scheduled backups, nothing else limits their number."""
+
+from collections.abc import Collection, Iterator
+from itertools import pairwise
+
+from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS, Retention
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.recording import base_of, replayable_recording
+
+#: With only `keepLast`, that many bases that follow a gap are kept, but at least this many.
+MIN_BASES_AFTER_GAPS = 6
+
+
+def surplus_bases(observed: Observation, retention: Retention, expired: Collection[BackupRecord]) -> list[BackupRecord]:
+    """Return the extra bases that no window needs, and the oldest ones if the recording has very many gaps."""
+    if not any(backup.is_extra for backup in observed.backups):
+        return []
+    succession = observed.succession
+    kept = [backup for backup in observed.base_backups if backup not in expired and backup.confirmed]
+    bases = [backup for backup in kept if backup.name not in succession.deficient | succession.references]
+    last_revisions = {backup.cluster_id: backup.revision for backup in sorted(bases, key=lambda item: item.revision)}
+    last_names = {backup.cluster_id: backup.name for backup in bases}
+    extra = [
+        backup
+        for backup in bases
+        if backup.is_extra
+        and backup.name != last_names[backup.cluster_id]
+        and backup.revision < last_revisions[backup.cluster_id]
+    ]
+    reachable = [backup for backup in _reachable_bases(observed, bases) if backup in extra]
+    limit = max(retention.keep_last or 0, MAX_RECOVERY_WINDOWS if retention.max_age else MIN_BASES_AFTER_GAPS)
+    # One kind at a time, because the base from which another is reachable can be one of the oldest.
+    return reachable or extra[:-limit]
+
+
+def _reachable_bases(observed: Observation, bases: list[BackupRecord]) -> Iterator[BackupRecord]:
+    """Yield the bases that a replay from the previous one reaches, with the same keys."""
+    recording = replayable_recording(observed)
+    if recording is None or observed.recorder.report is None:
+        return
+    for earlier, later in pairwise(bases):
+        is_alike = (earlier.cluster_id, set(earlier.recipients)) == (later.cluster_id, set(later.recipients))
+        reach = recording.reach(base_of(observed, earlier).timeline, earlier.revision)
+        if is_alike and earlier.revision <= later.revision <= reach:
+            yield later

@@ -1,0 +1,49 @@
+"""Summarizes a schedule's part of the catalog for the operator, which cannot read the store.
+
+The summary is a list of rows, because a backup's termination message has little room. `summary_status` reads it.
+"""
+
+import json
+from dataclasses import replace
+from datetime import datetime
+from typing import Any, Final
+
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.selection import Candidate, find_held_backups, last_candidate
+from etcd_operator.core.catalog.timelines import KnownCluster, Timelines
+
+MAX_HISTORIES: Final = 5
+MAX_HELD: Final = 2
+
+
+def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_bytes: int = 3000) -> dict[str, Any]:
+    """Return the heads that have data, and the held backups. If they do not fit, the oldest heads are only counted.
+
+    The cluster's own head is included, because it becomes another history if the EtcdCluster is created again.
+    """
+    catalog = catalog.of_schedule(schedule, cluster.key)
+    timelines = Timelines.of(catalog, cluster)
+    heads = list(filter(timelines.has_data, timelines.heads()))
+    histories = [
+        _row(replace(last_candidate(catalog, timelines, head), cluster_id=head.cluster_id), head.last_time)
+        for head in heads[-MAX_HISTORIES:]
+    ]
+    held = [_row(candidate, candidate.time) for candidate in find_held_backups(catalog, cluster)[-MAX_HELD:]]
+    while True:
+        summary = {"histories": histories, "held": held, "omitted": len(heads) - len(histories)}
+        if encoded_bytes(summary) <= max_bytes or not (histories or held):
+            return summary
+        if len(held) > 1 or not histories:
+            held = held[1:]
+        else:
+            histories = histories[1:]
+
+
+def encoded_bytes(fields: dict[str, Any]) -> int:
+    """Return the space that the fields take in a termination message."""
+    return len(json.dumps(fields, separators=(",", ":")))
+
+
+def _row(candidate: Candidate, last_time: datetime) -> list[Any]:
+    times = int(last_time.timestamp()), int(candidate.time.timestamp())
+    return [candidate.cluster_id, *times, candidate.name, candidate.revision, candidate.keys, candidate.needs_replay]

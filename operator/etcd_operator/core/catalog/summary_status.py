@@ -1,0 +1,102 @@
+"""Reads a pod's `summary` of a catalog, and brings it up to date with what the cluster has done since."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Annotated
+
+from pydantic import BaseModel, Field, ValidationError
+
+from etcd_operator.api.catalog import CatalogSummary, StoredPoint
+from etcd_operator.core.backup.restore_history import acceptances, forks
+from etcd_operator.core.catalog.selection import Candidate
+from etcd_operator.core.catalog.summary import MAX_HELD, MAX_HISTORIES
+from etcd_operator.core.catalog.timelines import KnownCluster, Timeline, Timelines
+from etcd_operator.core.continuous.segments import timeline_of
+
+# The names become part of commands for the user, and anyone who can write to the store can choose them.
+_ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
+_Name = Annotated[str, Field(pattern="^([a-z0-9][a-z0-9.-]{0,252})?$")]
+_Seconds = Annotated[int, Field(ge=0, lt=10**11)]
+_Number = Annotated[int, Field(ge=0, lt=2**63)]
+_Row = tuple[_ClusterId, _Seconds, _Seconds, _Name, _Number, _Number, bool]
+
+
+class _Summary(BaseModel):
+    histories: Annotated[list[_Row], Field(max_length=MAX_HISTORIES)]
+    held: Annotated[list[_Row], Field(max_length=MAX_HELD)]
+    omitted: _Number
+
+
+def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
+    """Return the summary that a pod has reported at that time, or None if it is absent or invalid."""
+    try:
+        summary = _Summary.model_validate(reported)
+    except ValidationError:
+        return None
+    if summary.omitted and not summary.histories:
+        return None
+    return CatalogSummary(
+        time=time.replace(microsecond=0),
+        histories=tuple(map(_parse_row, summary.histories)) or None,
+        omitted_histories=summary.omitted or None,
+        held_backups=tuple(map(_parse_row, summary.held)) or None,
+    )
+
+
+def _parse_row(row: _Row) -> StoredPoint:
+    cluster_id, last_seconds, seconds, name, revision, keys, needs_replay = row
+    return StoredPoint(
+        cluster_id=cluster_id,
+        last_time=datetime.fromtimestamp(last_seconds, UTC),
+        time=datetime.fromtimestamp(seconds, UTC),
+        backup=name or None,
+        revision=revision,
+        keys=keys,
+        needs_replay=needs_replay or None,
+    )
+
+
+def candidate_of(point: StoredPoint) -> Candidate:
+    return Candidate(
+        cluster_id=point.cluster_id,
+        time=point.time,
+        name=point.backup or "",
+        revision=point.revision,
+        keys=point.keys,
+        needs_replay=bool(point.needs_replay),
+    )
+
+
+def other_histories(summary: CatalogSummary, cluster: KnownCluster) -> tuple[StoredPoint, ...]:
+    """Return the reported heads that are not the cluster's own, unless a restore or an acceptance has ended them."""
+    cluster, namespace = _as_news(cluster, summary), cluster.key.partition("/")[0]
+    timelines = Timelines(all=(), histories={cluster.key: frozenset(cluster.history)}, known=cluster)
+
+    def has_ended(head: StoredPoint) -> bool:
+        name = timeline_of(namespace, head.cluster_id)
+        return timelines.has_ended(Timeline(name=name, cluster=cluster.key, last_time=head.last_time))
+
+    heads = summary.histories or ()
+    return tuple(head for head in heads if head.cluster_id != cluster.cluster_id and not has_ended(head))
+
+
+def held_backups(summary: CatalogSummary, cluster: KnownCluster) -> tuple[StoredPoint, ...]:
+    """Return the reported backups that are still held, if the summary is about the cluster's present data."""
+    if [head.cluster_id for head in summary.histories or ()] != [cluster.cluster_id]:
+        return ()
+    history = _as_news(cluster, summary).history
+    times = [choice.time for choice in acceptances(history) if choice.cluster_id == cluster.cluster_id]
+    return tuple(backup for backup in summary.held_backups or () if all(backup.time >= time for time in times))
+
+
+def _as_news(cluster: KnownCluster, summary: CatalogSummary) -> KnownCluster:
+    """Omit the choices that came with restores, if the pod had a backup of the present data and has applied them.
+
+    Only the store shows whether such a choice was merely applied again, and therefore covers less.
+    """
+    if not any(head.cluster_id == cluster.cluster_id and head.backup for head in summary.histories or ()):
+        return cluster
+    restored_at = {fork.child: fork.time for fork in forks(cluster.history)}
+    choices = (choice for choice in acceptances(cluster.history) if choice.cluster_id in restored_at)
+    applied = {choice.entry for choice in choices if choice.time <= restored_at[choice.cluster_id]}
+    return replace(cluster, history=tuple(entry for entry in cluster.history if entry not in applied))

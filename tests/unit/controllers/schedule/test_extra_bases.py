@@ -1,0 +1,152 @@
+"""How many snapshots a schedule with continuous backup takes and keeps, over weeks of writes."""
+
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Any
+
+import pytest
+
+from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem
+from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, validated_timetable
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.recording import recovery_windows
+from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.backup.store_access import store_identity
+from etcd_operator.core.continuous.protocol import RecorderReport
+from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
+from etcd_operator.core.kube.names import PRUNE_SEGMENTS
+from etcd_operator.core.steps import MergePatch
+from support.schedules import NOW, make_backup
+from unit.controllers.schedule.test_recorder import patched, recorded, with_backup, with_recorder
+
+START, DAY = NOW.replace(hour=0, minute=0), timedelta(days=1)
+
+
+@dataclass
+class Timelapse:
+    """Applies the rules for extra bases and retention to a new cluster with a steady rate of writes."""
+
+    writes_per_second: int
+    retention: dict[str, Any]
+    period: timedelta = DAY
+    #: How often the recorder misses revisions.
+    gap_every: timedelta | None = None
+    backups: list[BackupRecord] = field(default_factory=list)
+    taken: int = 0
+    most_kept: int = 0
+
+    def run(self, duration: timedelta, step: timedelta = timedelta(minutes=30)) -> Observation:
+        schedule = "@daily" if self.period == DAY else "@weekly"
+        self._template = recorded(0, schedule=schedule, retention=self.retention)
+        timetable = validated_timetable(self._template.schedule)
+        for now in (START + number * step for number in range(duration // step + 1)):
+            is_scheduled = now > START and not (now - START) % self.period
+            if is_scheduled or find_extra_base(self._observe(now)):
+                self._take(now, is_extra=not is_scheduled)
+                obsolete = obsolete_backups(self._observe(now), timetable)
+                self.backups = [backup for backup in self.backups if backup not in obsolete]
+                self.most_kept = max(self.most_kept, len(self.backups))
+        return self._observe(START + duration + timedelta(seconds=5))
+
+    def _revision(self, time: datetime) -> int:
+        return 1 + self.writes_per_second * int((time - START).total_seconds())
+
+    def _take(self, now: datetime, *, is_extra: bool) -> None:
+        store, revision = store_identity(self._template.schedule.spec.store), self._revision(now)
+        backup = make_backup(now, revision=revision, is_extra=is_extra, store=store, etcd_version="3.6.0")
+        self.backups.append(replace(backup, contents=replace(backup.contents, key_ages=KeyAges.of([1]))))
+        self.taken += 1
+
+    def _span(self, since: datetime, until: datetime) -> Span:
+        return Span(
+            timeline="ns.e1",
+            first_revision=self._revision(since) + 1,
+            last_revision=self._revision(until),
+            since_ms=to_milliseconds(since),
+            until_ms=to_milliseconds(until),
+        )
+
+    def _observe(self, now: datetime) -> Observation:
+        spans = [self._span(START, now)]
+        if gap := self.gap_every:
+            starts = sorted({now - (now - START) % gap, *(backup.created_at for backup in self.backups)})
+            spans = [self._span(start, min(now, start + gap - (start - START) % gap - gap / 10)) for start in starts]
+            spans[-1] = self._span(starts[-1], now)
+        recording = Recording().with_spans(spans)
+        report = RecorderReport(recording=recording, idle=self._span(now, now))
+        observed = replace(self._template, at=now, backups=tuple(self.backups))
+        return with_recorder(observed, report=report, recording=recording)
+
+
+@pytest.mark.parametrize(
+    ("writes_per_second", "retention", "period", "most_kept", "covered"),
+    [
+        (100, {"keepLast": 7}, DAY, 8, 6 * DAY),
+        (1000, {"keepLast": 7}, DAY, 8, 6 * DAY),
+        (100, {"maxAge": "168h"}, DAY, 10, 7 * DAY),
+        (1000, {"maxAge": "168h"}, DAY, 10, 7 * DAY),
+        (100, {"keepLast": 2}, 7 * DAY, 3, 7 * DAY),
+    ],
+)
+def test_extra_bases_add_little_to_the_retained_snapshots(
+    writes_per_second: int, retention: dict[str, Any], period: timedelta, most_kept: int, covered: timedelta
+) -> None:
+    timelapse = Timelapse(writes_per_second, retention, period)
+    observed = timelapse.run(15 * DAY if period > DAY else 10 * DAY)
+    assert timelapse.most_kept <= most_kept
+    (window,) = recovery_windows(observed)
+    assert (window.end, observed.at - window.start >= covered) == (None, True)
+
+
+def test_nightly_schedule_needs_extra_bases_only_while_the_cluster_is_new() -> None:
+    timelapse = Timelapse(100, {"keepLast": 7})
+    timelapse.run(9 * DAY)
+    assert timelapse.taken <= 9 + 4
+
+
+@pytest.mark.parametrize(("retention", "most_kept"), [({"keepLast": 2}, 8), ({"maxAge": "24h"}, 36)], ids=str)
+def test_recorder_that_keeps_losing_its_place_does_not_fill_the_store(
+    retention: dict[str, Any], most_kept: int
+) -> None:
+    timelapse = Timelapse(100, retention, gap_every=timedelta(minutes=4))
+    timelapse.run(1.2 * DAY, step=timedelta(minutes=4))
+    assert timelapse.most_kept <= most_kept
+    assert timelapse.taken <= 70
+
+
+def test_delay_after_repeated_gaps_is_reported() -> None:
+    timelapse = Timelapse(100, {"keepLast": 7}, gap_every=timedelta(minutes=1))
+    problem = find_recording_problem(timelapse.run(timedelta(minutes=12), step=timedelta(minutes=1)))
+    assert problem is not None
+    assert (problem.transient, "The next one starts at" in problem.message) == (False, True)
+
+
+def with_extra_base() -> Observation:
+    return with_backup(recorded(3, retention={"keepLast": 5}), 1, is_extra=True)
+
+
+def obsolete(observed: Observation) -> list[BackupRecord]:
+    return obsolete_backups(observed, validated_timetable(observed.schedule))
+
+
+@pytest.mark.parametrize(
+    "changes", [{"good": False}, {"recipients": ("previous",)}, {"revision": 50}, {"confirmed": False}], ids=str
+)
+def test_extra_base_stays_unless_an_earlier_one_replaces_it(changes: dict[str, Any]) -> None:
+    assert obsolete(with_extra_base()) == [with_extra_base().backups[1]]
+    assert obsolete(with_backup(with_extra_base(), 0, **changes)) == []
+
+
+def test_extra_base_stays_without_retention_a_current_report_or_a_later_backup() -> None:
+    assert obsolete(patched(with_extra_base(), spec={"retention": None})) == []
+    assert obsolete(with_recorder(with_extra_base(), report=None)) == []
+    assert obsolete(with_backup(with_extra_base(), 2, confirmed=False)) == []
+
+
+def test_extra_base_that_no_window_needs_releases_no_segments() -> None:
+    observed = with_backup(recorded(4, retention={"keepLast": 5}), 2, is_extra=True)
+    observed = with_backup(observed, 0, contents=replace(observed.backups[0].contents, is_accepted=True))
+    (record,) = obsolete(observed)
+    patches = [step for step in expire_backup(observed, record, [record]) if isinstance(step, MergePatch)]
+    assert [step.name for step in patches] == [record.name]
+    assert PRUNE_SEGMENTS not in str(patches[0].body)
