@@ -13,6 +13,7 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
 from kubectl_etcd.model.backups import restore_timeout
+from kubectl_etcd.model.sources import bootstrap_patch, waits_for_other_data
 
 
 def restore_data(
@@ -27,10 +28,16 @@ def restore_data(
     cluster = get_restorable_cluster(kubectl, name)
     check_no_unfinished_restore(kubectl, name)
     choice = choose_source(kubectl, cluster, data, preview=True)
-    effects = consequences.of_restore(
-        cluster, choice.source, choice.data, datetime.now(UTC), safety_snapshot=safety_snapshot
-    )
-    changes.confirm(kubectl, cluster, [*effects, *choice.notes], options)
+    effects = [*consequences.of_data(cluster, choice.source, choice.data, datetime.now(UTC)), *choice.notes]
+    if waits_for_other_data(cluster):
+        changes.describe(kubectl, cluster, effects)
+        command = f"kubectl {bootstrap_patch(name, choice.spec)} {kubectl.scope(cluster.metadata.namespace)}"
+        raise CommandError(
+            f"EtcdCluster {name} has not started, so an EtcdRestore cannot run. To start it with this data, set "
+            f"spec.bootstrap in its manifest, or run `{command}`."
+        )
+    effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
+    changes.confirm(kubectl, cluster, effects, options)
     spec = {**choice.spec, "safetySnapshot": safety_snapshot, **restore_timeout(options.timeout_seconds)}
     result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)

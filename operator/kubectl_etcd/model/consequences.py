@@ -31,10 +31,8 @@ _BACKUP_WARNINGS = {
 }
 
 
-def of_restore(
-    cluster: EtcdCluster, source: Source, data: EtcdBackup | Point | None, now: datetime, *, safety_snapshot: bool
-) -> list[str]:
-    """`data` is what the source means now, or None if that is unknown."""
+def of_data(cluster: EtcdCluster, source: Source, data: EtcdBackup | Point | None, now: datetime) -> list[str]:
+    """Describe what a restore brings back. `data` is what the source means now, or None if that is unknown."""
     if isinstance(data, EtcdBackup):
         lines = _of_backup(cluster, data, now)
     elif data:
@@ -43,7 +41,11 @@ def of_restore(
         lines = _of_unknown_point(source, now)
     if source.is_latest and data and cluster.status.phase != "QuorumLost":
         lines.append("If the store receives later writes before the restore starts, they are restored too.")
-    return [*lines, _OUTAGE, _safety_snapshot(safety_snapshot)]
+    return lines
+
+
+def of_replacing_data(*, safety_snapshot: bool) -> list[str]:
+    return [_OUTAGE, _safety_snapshot(safety_snapshot)]
 
 
 def _of_backup(cluster: EtcdCluster, backup: EtcdBackup, now: datetime) -> list[str]:
@@ -100,8 +102,7 @@ def of_file_restore(
     lines = [
         f"All data is replaced with {path} (size: {Quantity.from_bytes(upload.size)}, SHA-256: {upload.sha256}).",
         "All writes that the file does not contain are lost. Users and roles are also replaced.",
-        _OUTAGE,
-        _safety_snapshot(safety_snapshot),
+        *of_replacing_data(safety_snapshot=safety_snapshot),
     ]
     if safety_snapshot:
         lines.append("A new PersistentVolumeClaim holds the file and that backup until you delete the claim.")

@@ -16,6 +16,7 @@ from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.members import CONTAINER, is_hibernated
+from kubectl_etcd.model.sources import bootstrap_patch, prefer_recording
 
 _NORMAL_REASONS = (Reason.QUORUM_HEALTHY, Reason.RECONCILED, Reason.ALL_HEALTHY, Reason.TEMPLATES_CURRENT)
 _PHASES_IN_PROGRESS = ("Creating", "Scaling", "Updating", "Restoring", "Recovering", "Hibernating", "Resuming")
@@ -125,8 +126,7 @@ def next_steps(overview: Overview) -> list[NextStep]:
     if cluster.status.phase in _PHASES_IN_PROGRESS:
         steps.append(("Follow the progress", f"etcd status {name} --watch"))
     elif Reason.UNEXPECTED_DATA in reasons and cluster.status.bootstrap is None:
-        steps.append(("Choose a backup of the API servers' data", f"etcd backups {name}"))
-        steps.append(("Set spec.bootstrap.from to that backup", f"edit etcdcluster {name}"))
+        steps += _initial_data_steps(overview)
     else:
         steps += _member_steps(overview)
     if Reason.FENCED in reasons and not overview.migrations:
@@ -154,6 +154,23 @@ def next_steps(overview: Overview) -> list[NextStep]:
     if backup := failed_backup(overview):
         steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
     return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
+
+
+def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:
+    """Yield the steps for a cluster that does not start, because API servers used an earlier one of its name."""
+    name = overview.cluster.metadata.name
+    schedules = prefer_recording(overview.schedules or ())
+    if not schedules or overview.cluster.spec.bootstrap.from_:
+        yield "Choose a backup of the API servers' data", f"etcd backups {name}"
+        yield "Set spec.bootstrap.from to that backup", f"edit etcdcluster {name}"
+        return
+    for schedule in schedules:
+        own_name, encryption = schedule.metadata.name, schedule.spec.encryption
+        bootstrap: Manifest = {"from": {"scheduleRef": {"name": own_name}}}
+        if encryption and encryption.identity_ref:
+            bootstrap["decryption"] = {"identityRef": {"name": encryption.identity_ref.name}}
+        yield f"See what schedule {own_name} has stored", f"etcd backups {name} --schedule {own_name}"
+        yield "Start the cluster with the latest of that data", bootstrap_patch(name, bootstrap)
 
 
 def _client_rotation_command(cluster: EtcdCluster) -> str:

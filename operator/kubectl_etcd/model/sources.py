@@ -4,6 +4,7 @@ Only `core.catalog.selection` chooses a point. The source is submitted as the us
 revision would count as the user's choice between histories.
 """
 
+import json
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from typing import Self
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.base import LocalObjectReference
+from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -102,6 +104,18 @@ def restore_command(scope: str, cluster: str, identity_secret: str | None = None
     return f"kubectl etcd restore {scope} {cluster}{identity}"
 
 
+def waits_for_other_data(cluster: EtcdCluster) -> bool:
+    """Whether a new cluster does not start until its spec.bootstrap changes. An EtcdRestore cannot run then."""
+    obstacles = (Reason.UNEXPECTED_DATA, Reason.BACKUP_UNAVAILABLE, Reason.RESTORE_REJECTED)
+    return cluster.status.bootstrap is None and any(item.reason in obstacles for item in cluster.status.conditions)
+
+
+def bootstrap_patch(cluster: str, bootstrap: Manifest) -> str:
+    """Return the arguments of kubectl that replace spec.bootstrap. A merge patch would keep an earlier source."""
+    patch = json.dumps([{"op": "add", "path": "/spec/bootstrap", "value": bootstrap}], separators=(",", ":"))
+    return f"patch etcdcluster {cluster} --type json -p {shlex.quote(patch)}"
+
+
 # --- The place
 
 
@@ -127,9 +141,13 @@ def default_place(inventory: Inventory, cluster: str, backup_name: str | None) -
     )
 
 
+def prefer_recording(schedules: Sequence[EtcdBackupSchedule]) -> Sequence[EtcdBackupSchedule]:
+    return [schedule for schedule in schedules if schedule.spec.continuous.enabled] or schedules
+
+
 def _choose_schedule(schedules: Sequence[EtcdBackupSchedule]) -> Place:
-    """Prefer the schedules that record. Those with the same store are equivalent, because each covers the others."""
-    candidates = [schedule for schedule in schedules if schedule.spec.continuous.enabled] or schedules
+    """Schedules with the same store are equivalent, because each covers the backups and segments of the others."""
+    candidates = prefer_recording(schedules)
     place = Place.of_schedule(candidates[0])
     if not all(map(place.has, candidates)):
         names = ", ".join(schedule.metadata.name for schedule in candidates)

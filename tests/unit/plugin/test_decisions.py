@@ -41,9 +41,7 @@ def test_latest_backup_skips_a_snapshot_of_a_lagging_member() -> None:
 def test_restore_confirmation_warns_about_a_backup_of_other_data() -> None:
     current = cluster(bootstrap={"clusterID": "e2", "id": "i"}, restoreHistory=["e1/replaced"])
     for cluster_id, is_warned in (("e1", False), ("f0", True)):
-        lines = consequences.of_restore(
-            current, BY_REFERENCE, backup("b", clusterID=cluster_id), NOW, safety_snapshot=True
-        )
+        lines = consequences.of_data(current, BY_REFERENCE, backup("b", clusterID=cluster_id), NOW)
         assert ("unrelated" in " ".join(lines)) == is_warned
 
 
@@ -82,11 +80,8 @@ def test_explicit_endpoints_replace_the_default() -> None:
 
 
 def test_restore_confirmation_shows_the_loss_and_the_risks() -> None:
-    text = " ".join(
-        consequences.of_restore(
-            cluster(), BY_REFERENCE, backup("b", of="z", warning="Corrupt"), NOW, safety_snapshot=False
-        )
-    )
+    lines = consequences.of_data(cluster(), BY_REFERENCE, backup("b", of="z", warning="Corrupt"), NOW)
+    text = " ".join([*lines, *consequences.of_replacing_data(safety_snapshot=False)])
     assert "All writes after 2029-12-31 12:00:00 UTC (24h ago) are lost." in text
     assert "another EtcdCluster, team/z" in text
     assert "CORRUPT" in text

@@ -113,7 +113,7 @@ def test_place_is_not_guessed(resources: list[Any], flag: str) -> None:
 
 def test_confirmation_shows_the_exact_point() -> None:
     source = PLACE.source(None, Target())
-    assert consequences.of_restore(cluster(), source, latest_point(), NOW, safety_snapshot=True)[:2] == [
+    assert consequences.of_data(cluster(), source, latest_point(), NOW)[:2] == [
         "All data is replaced with backup s-20291231-1200 (revision: 100, keys: 900) and the recorded writes up to "
         "revision 140.",
         "All writes after 2030-01-01 11:59:00 UTC (60s ago) are lost.",
