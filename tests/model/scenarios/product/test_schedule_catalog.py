@@ -21,13 +21,14 @@ BOTH_KINDS = pytest.mark.parametrize("fields", [{}, RECORDING], ids=["snapshots"
 
 
 def start(world: Simulation, keep_last: int = 2, **fields: Any) -> None:
-    """Create a cluster with 100 keys, and a schedule that has run once."""
+    """Create a cluster with 100 keys, and a schedule that has a backup."""
     world.user.create_cluster("a")
     world.settle()
     world.user.fill("a", 100)
     world.user.schedule("a", keep_last, **fields)
     world.run(15, seconds=3)
-    run_schedule(world)
+    if "schedule" not in fields:
+        run_schedule(world)
     assert world.is_ready(*SCHEDULE), world.describe()
 
 
@@ -317,7 +318,8 @@ def test_missing_backup_expires_no_other_and_counts_again_when_it_is_back(world:
 def test_restore_that_misses_the_last_backup_causes_a_new_one(world: Simulation) -> None:
     start(world)
     lost = last_backup(world)
-    lose_files(world, lost.data_name)
+    lose_files(world, lost.data_name, manifest_name(lost.name))
+    del world.kubernetes.backups.by_name[lost.name]
     assert restore(world, {"backupRef": {"name": lost.name}}) == "Failed"
     assert not world.is_ready("EtcdBackup", lost.name)
     assert "lastBackup" not in world.status(*SCHEDULE)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.agent.backup.check import summarize_store
 from etcd_operator.agent.backup.save import MAX_RESULT_BYTES
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
@@ -162,3 +163,9 @@ async def test_survey_downloads_each_manifest_once(tmp_path: Path) -> None:
         listed = await survey.read(store, await store.list())
         assert listed is not None
         assert len(listed.bases) == len(downloads) == minute + 1
+
+
+async def test_check_of_a_store_reports_its_histories(tmp_path: Path) -> None:
+    await save_backup(Folder(tmp_path), name_at(0))
+    assert [row[0] for row in (await summarize_store(Folder(tmp_path), "s", "ns/a"))["catalog"]["histories"]] == ["e1"]
+    assert (await summarize_store(Folder(tmp_path), "s", "ns/b"))["catalog"]["histories"] == []

@@ -87,6 +87,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         recipients=etcd_backup.spec.recipients,
         etcd_version=status.etcd_version or "",
         started_at=status.started_at,
+        is_damaged=BackupReason.DAMAGED in reasons,
         presence=Presence.of(etcd_backup),
         accepted=accepted_entries(etcd_backup),
         catalog=status.catalog,

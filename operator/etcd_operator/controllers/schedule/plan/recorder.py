@@ -106,7 +106,7 @@ def _describe_obstacle(observed: Observation) -> str:
 
 
 def find_extra_base(observed: Observation) -> Run | None:
-    """Return a backup to take if the recorded revisions have no sufficient base, or if the last backup is missing."""
+    """Return a backup to take if the recorded revisions have no sufficient base, or if the last backup is lost."""
     if observed.running_backups or not _needs_base(observed):
         return None
     not_before = next_base_time(observed)
@@ -117,7 +117,7 @@ def _needs_base(observed: Observation) -> bool:
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
     can_run = not observed.is_suspended and observed.cluster_spec is not None
-    return can_run and bool(observed.backups) and observed.backups[-1].is_missing
+    return can_run and any(backup.is_missing or backup.is_damaged for backup in observed.backups[-1:])
 
 
 def next_base_time(observed: Observation) -> datetime | None:

@@ -52,6 +52,7 @@ class BackupRecord:
         is_extra: Continuous backup needed it as a base. It is not a run of the timetable.
         has_released_segments: Retention has deleted the segments that follow it.
         store: See `store_identity`.
+        is_damaged: It was complete, but a restore has rejected its data.
         presence: None unless the backup is complete or its files are missing.
         accepted: See `accepted_entries`.
         catalog: What its pod found in the store.
@@ -91,6 +92,7 @@ class BackupRecord:
     #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     recreated: bool = False
     started_at: datetime | None = None
+    is_damaged: bool = False
     presence: Presence | None = None
     accepted: tuple[str, ...] = ()
     catalog: CatalogSummary | None = None
