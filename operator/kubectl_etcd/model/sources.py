@@ -24,6 +24,7 @@ from etcd_operator.core.backup.restore_history import forks, former_cluster_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.store_access import store_identity, store_url
 from etcd_operator.core.catalog.consent import is_related
+from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Point, Query, may_be_recorded_soon, select
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -86,7 +87,7 @@ class Inventory:
     def known_cluster(self, name: str) -> KnownCluster:
         status = next((cluster.status for cluster in self.clusters if cluster.metadata.name == name), None)
         accepted = (choice.entry for choice in map(acceptance_of, self.backups_of(name)) if choice)
-        return KnownCluster.of(f"{self.namespace}/{name}", status, accepted)
+        return known_cluster_of(f"{self.namespace}/{name}", status, accepted)
 
     def query(self, place: Place, cluster: str | None, command: str) -> Query:
         """Return the operator's query for the latest point. `command` lacks the flags of the place."""

@@ -22,6 +22,7 @@ from etcd_operator.core.backup.restorable import accepted_entries, not_found_pro
 from etcd_operator.core.backup.restore_history import latest_acceptances
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.catalog.consent import check_related
+from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.selection import Query, schedule_restore_command
 from etcd_operator.core.catalog.selection_pod import selected_source, selection_pod_name, selection_run
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -80,7 +81,7 @@ async def read_known_cluster(reader: Reader, namespace: str, name: str) -> Known
     """Read what the EtcdCluster and the annotations on its EtcdBackups add to the catalog of a store."""
     raw = await reader.get(ETCDCLUSTERS, namespace, name)
     status = EtcdCluster.model_validate(raw).status if raw else None
-    return KnownCluster.of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))
+    return known_cluster_of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))
 
 
 async def read_acceptances(reader: Reader, namespace: str, cluster: str) -> tuple[str, ...]:

@@ -12,21 +12,13 @@ A timeline that has not ended is a *head*. "The latest" has a meaning only if th
 timelines are never compared, because the revision bump of a restore follows the clock.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Self
 
-from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import (
-    Acceptance,
-    Fork,
-    acceptances,
-    cluster_id_entries,
-    forks,
-    former_cluster_ids,
-)
+from etcd_operator.core.backup.restore_history import Acceptance, Fork, acceptances, forks, former_cluster_ids
 from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
 from etcd_operator.core.continuous.segments import (
     Recording,
@@ -51,13 +43,6 @@ class KnownCluster:
     key: str = ""
     cluster_id: str = ""
     history: tuple[str, ...] = ()
-
-    @classmethod
-    def of(cls, key: str, status: EtcdClusterStatus | None, accepted: Iterable[str] = ()) -> Self:
-        """`status` is None if the cluster does not exist. `accepted` has entries for the annotations on its backups."""
-        history = cluster_id_entries(status.restore_history or ()) if status else frozenset()
-        cluster_id = status.bootstrap.cluster_id if status and status.bootstrap else ""
-        return cls(key=key, cluster_id=cluster_id, history=tuple(sorted(history.union(accepted))))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

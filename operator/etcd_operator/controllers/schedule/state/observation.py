@@ -15,6 +15,7 @@ from etcd_operator.core.backup.restore_history import acceptances, forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
+from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording
@@ -215,7 +216,7 @@ class Observation:
     def known_cluster(self) -> KnownCluster:
         key = f"{self.schedule.metadata.namespace}/{self.schedule.spec.cluster_ref.name}"
         entries = (entry for backup in self.backups for entry in backup.accepted)
-        return KnownCluster.of(key, self.cluster, {*entries, *self.accepted})
+        return known_cluster_of(key, self.cluster, {*entries, *self.accepted})
 
     @property
     def accepted_at(self) -> datetime | None:
