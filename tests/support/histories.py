@@ -16,6 +16,7 @@ from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.segments import Span
 from etcd_operator.core.snapshot.bbolt import Database
 from etcd_operator.core.snapshot.bbolt_writer import DatabaseWriter
@@ -59,6 +60,8 @@ class History:
     events: dict[int, list[Any]] = field(default_factory=dict)
     keys: dict[bytes, Any] = field(default_factory=dict)
     revision: int = 1
+    #: The lists of the owner roles, in order. A revision is stored with the first one that is not older than it.
+    owner_lists: list[OwnerRoles] = field(default_factory=list)
 
     def write(self, values: Mapping[bytes, bytes | None], *, lease: int = 0) -> int:
         """Add a revision. A value of None deletes the key."""
@@ -130,7 +133,8 @@ class History:
                 fingerprint=self._fingerprint(revision),
                 previous_fingerprint=self._fingerprint(revision - 1),
             )
-            encoder.add(Record(change=change, arrived_ms=arrival_ms(revision), lease_ttls=leases))
+            owners = next((listed for listed in self.owner_lists if listed.revision >= revision), OwnerRoles(revision))
+            encoder.add(Record(change=change, arrived_ms=arrival_ms(revision), lease_ttls=leases, owners=owners))
         times = {"since_ms": arrival_ms(first - 1), "until_ms": arrival_ms(last)} if is_timed else {}
         segment, content = encoder.finish(Span(timeline=timeline, first_revision=first, last_revision=last, **times))
         await store.put(stored_name(schedule, segment.name), content)

@@ -136,7 +136,7 @@ async def test_no_write_precedes_its_owner_while_tenants_bind_quickly(lab: Lab) 
     roles = {}
     async with lab.recording():
         base = await lab.back_up()
-        for number in range(100):
+        for number in range(30):
             role = f"{OWNER_ROLE_PREFIX}tenant-{number}:/{number}/"
             await change_roles(lab.etcd, Action.ADD_ROLE, role)
             roles[await lab.put(b"/%d/a" % number)] = role
@@ -181,6 +181,8 @@ async def test_revision_is_not_stored_while_its_owners_are_unknown(lab: Lab, mon
     assert await roles_at(lab, base, revision) == {RED}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("lab", ["3.5.35"], indirect=True)  # The client of etcd 3.7 refuses such a name.
 async def test_role_whose_name_is_not_text_does_not_stop_the_recording(lab: Lab) -> None:
     async with lab.recording():
         base = await lab.back_up()

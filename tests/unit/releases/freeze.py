@@ -31,6 +31,7 @@ from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.apiserver.served_data import is_record
+from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.segments import Span, timeline_of
 from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_RECORD, Manifest
 from etcd_operator.core.kube.views import KubeObject
@@ -49,6 +50,7 @@ RECORD = Record(
     change=Change(revision=1001, events=b"events", lease_ids=(7,), fingerprint=11, previous_fingerprint=10),
     arrived_ms=1_800_000_001_000,
     lease_ttls={7: 60},
+    owners=OwnerRoles(1002, frozenset({"externaletcd.io:owner:red:/registry/"})),
 )
 SPAN = Span(
     timeline=timeline_of("ns", "e1"),

@@ -5,7 +5,7 @@ import io
 import struct
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import pyrage
@@ -13,7 +13,9 @@ import pyrage
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.store.stream import ZSTD_LEVEL, DamagedError
 from etcd_operator.clients.etcd.history import Change
+from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.segments import CHECKSUM_CHARS, Segment, Span
+from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.helper.protocol import ErrorCode
 
 if sys.version_info >= (3, 14):
@@ -27,15 +29,27 @@ _MAGIC: Final = b"etcd-segment-1\n"
 _RECORD_HEADER: Final = struct.Struct(">qqIIII")
 #: A lease's ID and its granted TTL in seconds.
 _LEASE: Final = struct.Struct(">qq")
+#: Follows the events: the revision at which the owner roles were listed, and their number.
+_OWNERS_HEADER: Final = struct.Struct(">qi")
+#: Instead of the number, if the names are those of the previous record in the segment.
+_SAME_OWNERS: Final = -1
+#: Precedes each name.
+_NAME_LENGTH: Final = struct.Struct(">H")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Record:
-    """One revision. `lease_ttls` has the granted seconds of each of `change.lease_ids`."""
+    """One revision.
+
+    Attributes:
+        lease_ttls: The granted seconds of each of `change.lease_ids`.
+        owners: The owner roles, as etcd listed them at this revision or a later one.
+    """
 
     change: Change
     arrived_ms: int
     lease_ttls: Mapping[int, int]
+    owners: OwnerRoles = field(default_factory=OwnerRoles)
 
 
 class SegmentEncoder:
@@ -45,6 +59,7 @@ class SegmentEncoder:
         self._recipients = recipients
         self._compressor = zstd.ZstdCompressor(level=ZSTD_LEVEL)
         self._parts = [self._compressor.compress(_MAGIC)]
+        self._owner_names: frozenset[str] | None = None
         #: The size of the events so far, before compression.
         self.size_bytes = 0
 
@@ -54,9 +69,17 @@ class SegmentEncoder:
         lengths = (len(record.lease_ttls), len(change.events))
         header = _RECORD_HEADER.pack(change.revision, record.arrived_ms, *fingerprints, *lengths)
         leases = (_LEASE.pack(*lease) for lease in record.lease_ttls.items())
-        if compressed := self._compressor.compress(b"".join((header, *leases, change.events))):
+        owners = self._encode_owners(record.owners)
+        if compressed := self._compressor.compress(b"".join((header, *leases, change.events, owners))):
             self._parts.append(compressed)
         self.size_bytes += len(change.events)
+
+    def _encode_owners(self, owners: OwnerRoles) -> bytes:
+        if owners.names == self._owner_names:
+            return _OWNERS_HEADER.pack(owners.revision, _SAME_OWNERS)
+        self._owner_names = owners.names
+        names = [_NAME_LENGTH.pack(len(name)) + name for name in sorted(map(str.encode, owners.names))]
+        return b"".join((_OWNERS_HEADER.pack(owners.revision, len(names)), *names))
 
     def finish(self, span: Span) -> tuple[Segment, bytes]:
         content = b"".join((*self._parts, self._compressor.flush()))
@@ -102,6 +125,7 @@ def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
         with zstd.ZstdFile(io.BytesIO(compressed)) as file:
             if file.read(len(_MAGIC)) != _MAGIC:
                 raise DamagedError("It has a format that this release cannot read.")
+            owners = None
             for expected in range(span.first_revision, span.last_revision + 1):
                 header = _RECORD_HEADER.unpack(file.read(_RECORD_HEADER.size))
                 revision, arrived_ms, fingerprint, previous_fingerprint, lease_count, length = header
@@ -116,6 +140,25 @@ def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
                     fingerprint=fingerprint,
                     previous_fingerprint=previous_fingerprint,
                 )
-                yield Record(change=change, arrived_ms=arrived_ms, lease_ttls=lease_ttls)
+                owners = _read_owners(file, owners)
+                yield Record(change=change, arrived_ms=arrived_ms, lease_ttls=lease_ttls, owners=owners)
     except (zstd.ZstdError, EOFError, struct.error):
         raise DamagedError("It cannot be decoded.") from None
+
+
+def _read_owners(file: io.BufferedIOBase, previous: OwnerRoles | None) -> OwnerRoles:
+    revision, count = _OWNERS_HEADER.unpack(file.read(_OWNERS_HEADER.size))
+    if count == _SAME_OWNERS and previous is not None:
+        return OwnerRoles(revision, previous.names)
+    if count < 0:
+        raise DamagedError("It lacks the owners of the key prefixes.")
+    return OwnerRoles(revision, frozenset(_read_owner_role(file) for _ in range(count)))
+
+
+def _read_owner_role(file: io.BufferedIOBase) -> str:
+    (length,) = _NAME_LENGTH.unpack(file.read(_NAME_LENGTH.size))
+    encoded = file.read(length)
+    name = decode_owner_role(encoded)
+    if name is None or len(encoded) != length:
+        raise DamagedError("It has a role that is not the owner of a key prefix.")
+    return name

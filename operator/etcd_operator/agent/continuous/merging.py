@@ -24,6 +24,7 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.continuous.owners import advance_owners
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Write
@@ -141,6 +142,7 @@ async def _plan_segments(planner: MergePlanner, timeline: Timeline, until: int, 
                 if record.change.previous_fingerprint != fingerprint:
                     return Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
                 planner.add(record.change.revision, _decode_writes(record))
+                planner.owner_roles = advance_owners(planner.owner_roles, record.owners, record.change.revision)
                 fingerprint = record.change.fingerprint
         except DamagedError as error:
             return timeline.note_damage(stored, error)

@@ -31,6 +31,7 @@ from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import Recording, Segment, Span, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -38,6 +39,8 @@ from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 
 CONFIRM_SECONDS: Final = 1.0
+#: The least time between two lists of the roles, each of which is a Raft entry. A revision can wait this long for one.
+OWNERS_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 1.0
 STORE_RETRY_SECONDS: Final = 5.0
 #: The store's client retries for minutes before it reports an error. The report names the store after this time.
@@ -215,6 +218,7 @@ class Recorder:
     async def _follow(
         self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
     ) -> None:
+        owners, owners_due = OwnerRoles(), 0.0
         try:
             async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
                 async for change in changes:
@@ -222,7 +226,11 @@ class Recorder:
                         cause = f"revision {change.revision} does not continue the recorded history"
                         raise EtcdError(ErrorKind.COMPACTED, cause)
                     lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
-                    cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls))
+                    if owners.revision < change.revision:
+                        await asyncio.sleep(owners_due - time.monotonic())
+                        owners = await reader.owners(cluster_id)
+                        owners_due = time.monotonic() + OWNERS_SECONDS
+                    cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls, owners=owners))
                     has_advanced.set()
                     if self._is_backlog_full():
                         raise _BacklogError

@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from etcd_operator.api.cluster.access import PrefixOwner
 from etcd_operator.core.apiserver.identity import BindingIdentity
-from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX
+from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, split_owner_role
 
 
 def overlaps(one: str, other: str) -> bool:
@@ -43,7 +43,7 @@ def owner_role(owner: PrefixOwner, cluster_namespace: str) -> str:
 
 def parse_owner_role(role: str, cluster_namespace: str) -> PrefixOwner | None:
     """The inverse of `owner_role`. Return None for a role without a prefix."""
-    tenant, _, prefix = role.removeprefix(OWNER_ROLE_PREFIX).partition(":")
+    tenant, prefix = split_owner_role(role)
     return PrefixOwner(prefix=prefix, namespace=tenant or cluster_namespace) if prefix else None
 
 

@@ -18,6 +18,8 @@ OWNER_ROLE_PREFIX = "externaletcd.io:owner:"
 ROOT_ROLE = "root"
 #: At the start of a range, this value is the lowest possible key. At the end of a range, it means no upper limit.
 _UNBOUNDED = b"\0"
+#: A role's name is a key in etcd's database (MaxKeySize in bbolt).
+_MAX_ROLE_BYTES = 32768
 
 
 class Access(IntEnum):
@@ -113,6 +115,22 @@ class AuthChange:
 
 def role_of(user: str) -> str:
     return ROLE_PREFIX + user
+
+
+def decode_owner_role(name: bytes) -> str | None:
+    """Return the name of an owner role as text, or None for any other name. etcd accepts names that are not UTF-8."""
+    if not name.startswith(OWNER_ROLE_PREFIX.encode()) or len(name) > _MAX_ROLE_BYTES:
+        return None
+    try:
+        return name.decode()
+    except UnicodeDecodeError:
+        return None
+
+
+def split_owner_role(role: str) -> tuple[str, str]:
+    """Return the namespace and the key prefix in an owner role. The cluster's own namespace is empty."""
+    namespace, _, prefix = role.removeprefix(OWNER_ROLE_PREFIX).partition(":")
+    return namespace, prefix
 
 
 def changes_to_enforce(

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import BinaryIO, Final, NamedTuple
 
+from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.protobuf import DamagedError, decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import BUCKET_HEADER, META_PAGES, Database, Entry
@@ -33,6 +34,9 @@ _DELETION_SUFFIX: Final = b"t"
 #: The fields of KeyValue in api/mvccpb/kv.proto, and of Lease in server/lease/leasepb/lease.proto.
 _KEY_FIELD, _VERSION_FIELD, _LEASE_FIELD = 1, 4, 6
 _LEASE_ID_FIELD, _LEASE_TTL_FIELD = 1, 2
+#: The bucket that has a Role of api/authpb/auth.proto under each role's name.
+_ROLES_BUCKET: Final = b"authRoles"
+_ROLE_NAME_FIELD: Final = 1
 #: Lease IDs are signed in etcd's API, and unsigned in its files.
 _UINT64_MASK: Final = 2**64 - 1
 _INDEX_BITS: Final = 36
@@ -115,6 +119,8 @@ class MergePlanner:
     Attributes:
         revision: The revision that has been reached. At first, it is the one at which etcd would start on the base.
         base_fingerprint: The CRC-32 of the encoded key-value pairs that the base's last revision has put.
+        owner_roles: The roles that record the owners of key prefixes. At first, they are those of the base. The caller
+            updates them. All other roles, and all users, are those of the base.
     """
 
     def __init__(self, base: BinaryIO, *, compaction: int, on_progress: OnProgress = lambda done, total: None) -> None:
@@ -132,6 +138,7 @@ class MergePlanner:
         self._leases: dict[bytes, tuple[int, int]] = {}
         self.revision = 0
         self.base_fingerprint = 0
+        self.owner_roles = _read_owner_roles(base)
         self._read_base(on_progress)
 
     @property
@@ -192,6 +199,7 @@ class MergePlanner:
         database = Database(self._base)
         buckets = {name: _read_bucket(database, entries) for name, entries in database.buckets() if name != b"key"}
         buckets[b"lease"] = self._attached_leases(buckets.get(b"lease", {}))
+        buckets[_ROLES_BUCKET] = _replace_owner_roles(buckets.get(_ROLES_BUCKET, {}), self.owner_roles)
         buckets[b"alarm"] = {}  # An alarm of the base says nothing about a later revision.
         if self._compaction >= self._base_compaction:
             mark = _REVISION.pack(self._compaction, b"_", 0)
@@ -282,6 +290,19 @@ def _digest(key: bytes) -> bytes:
 
 def _key_entries(database: Database) -> Iterator[Entry]:
     return next(entries for name, entries in database.buckets() if name == b"key")
+
+
+def _read_owner_roles(base: BinaryIO) -> frozenset[str]:
+    roles = next((entries for name, entries in Database(base).buckets() if name == _ROLES_BUCKET), ())
+    return frozenset(filter(None, (decode_owner_role(entry.key) for entry in roles)))
+
+
+def _replace_owner_roles(base_roles: Mapping[bytes, bytes], owner_roles: Iterable[str]) -> dict[bytes, bytes]:
+    """Return the bucket of the roles. A new one has no permissions, so the auth revision and its tokens stay valid."""
+    roles = {name: role for name, role in base_roles.items() if decode_owner_role(name) is None}
+    for name in map(str.encode, owner_roles):
+        roles[name] = base_roles.get(name) or encode_fields({_ROLE_NAME_FIELD: name})
+    return roles
 
 
 def _parse_entry(name: bytes, encoded: bytes) -> Write:

@@ -156,6 +156,30 @@ def test_binding_keeps_its_prefix_after_the_restore_of_an_earlier_backup(world: 
     assert allows(world, first.user, "/shared/secrets/a")
 
 
+def test_waiting_binding_does_not_overtake_the_owner_after_the_restore_of_an_earlier_backup(world: World) -> None:
+    apply(world, access=TENANTS)
+    world.back_up("old")
+    first = start_first_tenant(world)
+    second = bind(world, "second", "/shared", "blue")
+    world.settle()
+    world.request_restore("one", "old")
+    world.settle()
+    assert allows(world, first.user, "/shared/secrets/a")
+    assert refusal(world, second)
+    assert owners(world) == {"/shared/": "red"}
+
+
+def test_binding_is_told_how_to_get_restored_keys_that_have_no_owner(world: World) -> None:
+    apply(world, enabled=False)
+    commit(world, "put /shared/secrets/a")
+    world.back_up("old")
+    first = start_first_tenant(world)
+    world.request_restore("one", "old")
+    world.settle()
+    hand_over(world, first)
+    assert allows(world, first.user, "/shared/secrets/a")
+
+
 def test_binding_does_not_inherit_the_prefix_of_a_removed_client(world: World) -> None:
     """The prefix has no keys, but deleted ones can be read at earlier revisions."""
     apply(world, WEB, access=TENANTS)

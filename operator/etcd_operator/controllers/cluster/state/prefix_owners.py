@@ -1,8 +1,8 @@
 """Keeps each key prefix with the namespace that used it first, also after its bindings and users are gone.
 
 An owner is recorded as the name of an etcd role without permissions. The record therefore stays with the keys that it
-describes: in backups, on retained volumes, and while access control is disabled. It does not expire when the keys are
-deleted, because a user can read them at earlier revisions.
+describes: in backups and their segments, on retained volumes, and while access control is disabled. It does not expire
+when the keys are deleted, because a user can read them at earlier revisions.
 
 The owner of the cluster hands a prefix over by adding that role for another namespace, which requires etcd's root user.
 The previous owner's role is deleted when a binding uses the prefix.
