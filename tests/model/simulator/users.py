@@ -4,9 +4,9 @@
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from etcd_operator.core.etcd.auth import Access, Action, AuthChange, Permission
+from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, Access, Action, AuthChange, Permission
 from etcd_operator.core.etcd.errors import error_from
 
 
@@ -17,6 +17,15 @@ class Users:
     users: Mapping[str, frozenset[str]] = field(default_factory=dict)
     roles: Mapping[str, frozenset[Permission]] = field(default_factory=dict)
     revision: int = 1
+
+    @property
+    def owner_roles(self) -> frozenset[str]:
+        return frozenset(role for role in self.roles if role.startswith(OWNER_ROLE_PREFIX))
+
+    def with_owner_roles(self, names: frozenset[str]) -> "Users":
+        """Return the users and roles of a merged snapshot."""
+        others = {role: granted for role, granted in self.roles.items() if not role.startswith(OWNER_ROLE_PREFIX)}
+        return replace(self, roles=others | {name: self.roles.get(name, frozenset()) for name in sorted(names)})
 
     def allows(self, user: str, key: str, *, write: bool = False) -> bool:
         """Whether the user may read or write the key while authentication is enabled."""

@@ -15,6 +15,7 @@ from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.recorder import LIST_SECONDS, Recorder
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.clients.etcd.history import Change
+from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.etcd.errors import EtcdError
@@ -68,10 +69,11 @@ class SteppedRecorder(Recorder):
         elif cutter.last_revision < compacted:
             self._skip_to(data.revision)
             cutter = self._cutter_for(timeline, data.revision)
+        owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
         for revision in range(cutter.last_revision + 1, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]
             change = Change(revision=revision, events=entry.encode(), lease_ids=())
-            cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}))
+            cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}, owners=owners))
         cutter.confirm(self._now_ms())
 
     async def _pause_after(self, error: StoreError) -> None:

@@ -146,6 +146,7 @@ class _Merge:
         self.base = bucket.content_of(base.read())
         self.compacted_revision = compaction
         self.revision = self.base.revision
+        self.owner_roles = self.base.users.owner_roles
         self.writes: list[str] = []
 
     @property
@@ -194,7 +195,8 @@ class _MergeWriter:
     def finish(self) -> str:
         plan = self._plan
         assert self._writes == plan.writes
-        merged = replace(plan.base, entries=plan.entries, revision=plan.revision, alarms=frozenset())
+        users = plan.base.users.with_owner_roles(plan.owner_roles)
+        merged = replace(plan.base, entries=plan.entries, revision=plan.revision, alarms=frozenset(), users=users)
         file = plan.bucket.encode_snapshot(merged, name=f"{plan.base.sha256}@{plan.revision}")
         self._file.write(file)
         return hashlib.sha256(file).hexdigest()

@@ -248,6 +248,11 @@ class User:
             for change in (AuthChange(Action.ADD_USER, name), AuthChange(Action.GRANT_ROLE, name, "root")):
                 self._world.etcd.append(leader, log_entry(change))
 
+    def add_role(self, cluster: str, role: str) -> None:
+        leader = self._world.leader(cluster)
+        assert leader is not None
+        self._world.etcd.append(leader, log_entry(AuthChange(Action.ADD_ROLE, role=role)))
+
     # --- Backups and restores
 
     def back_up(self, name: str, *, encrypted: bool = False, **fields: Any) -> None:
