@@ -211,7 +211,9 @@ class Lab:
         revision = point["replayed_revision"] or point["revision"]
         async with self.replayed(point["name"], MergeTarget(revision=revision)) as (result, endpoint):
             contents = await self.contents(endpoint=endpoint)
-        assert (result["revision"], result["keys"]) == (contents[0], len(contents[1]))
+        # If the base has the revision, the result is its manifest, which has only bounds.
+        assert result["revision"] <= contents[0] <= result["latest_revision"]
+        assert result["revision"] < contents[0] or result["keys"] == len(contents[1])
         return contents
 
     @contextlib.asynccontextmanager

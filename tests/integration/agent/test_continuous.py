@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import random
+import re
 import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -164,7 +165,7 @@ async def test_compaction_leaves_a_gap_until_the_next_base(lab: Lab) -> None:
     async with lab.recording():
         await lab.put(b"after")
         await lab.wait_until_stored()
-        assert f"point is revision {before}" in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
+        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
         await lab.back_up()
         last = await lab.put(b"last")
         await lab.wait_until_stored()
@@ -181,7 +182,7 @@ async def test_unusable_segment_is_never_skipped(lab: Lab, fault: str) -> None:
     code = ErrorCode.TARGET_NOT_RECOVERABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
     # The first replay marks a damaged segment, so that it becomes a known gap.
     for target, error in ((Target(), code), (Target(revision=revisions[2]), ErrorCode.TARGET_NOT_RECOVERABLE)):
-        assert f"point is revision {revisions[0]}." in await refusal(lab, target, error)
+        assert re.search(rf"nearest recoverable point.*revision {revisions[0]}\.", await refusal(lab, target, error))
     assert await lab.recover(Target(revision=revisions[0])) == await lab.contents(revisions[0])
 
 
@@ -324,21 +325,25 @@ async def test_schedule_of_another_namespace_with_the_same_name_is_no_source(lab
         await lab.back_up()
         last = await lab.wait_until_stored(await lab.put(b"key"))
     assert await lab.recover(Target(revision=last), cluster="ns/a") == await lab.contents(last)
-    with pytest.raises(AgentError, match="no usable backup"):
+    with pytest.raises(AgentError, match="No period is recorded"):
         await lab.recover(Target(revision=last), cluster="other/a")
 
 
 @pytest.mark.parametrize("is_readable", [True, False])
-async def test_latest_point_is_refused_if_a_backup_is_more_recent(lab: Lab, is_readable: bool) -> None:
+async def test_latest_point_never_omits_a_more_recent_backup(lab: Lab, is_readable: bool) -> None:
     async with lab.recording():
         await lab.back_up()
         await lab.wait_until_stored(await lab.put(b"recorded"))
     await lab.put(b"not recorded")
     await asyncio.sleep(1.1)
     newer = await lab.back_up("successor" if is_readable else SCHEDULE)
-    if not is_readable:
-        await lab.store.put(f"{newer.name}.json", b"{")
-    assert newer.name in await refusal(lab, Target(), ErrorCode.BACKUP_AMBIGUOUS)
+    if is_readable:
+        assert await lab.recover(Target()) == await lab.contents()
+        return
+    await lab.store.put(f"{newer.name}.json", b"{")
+    with pytest.raises(AgentError, match=newer.name) as raised:
+        await lab.recover(Target())
+    assert raised.value.code is ErrorCode.BACKUP_AMBIGUOUS
 
 
 async def test_clock_that_is_set_back_is_reported_and_stops_no_upload(lab: Lab) -> None:
@@ -426,7 +431,7 @@ async def test_revision_that_changes_a_key_twice_is_a_gap(lab: Lab) -> None:
         before = await lab.wait_until_stored(await lab.put(b"before"))
         await lab.transact(nested(put), nested(delete))
         await lab.wait_until_stored()
-        assert f"point is revision {before}" in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
+        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
         await asyncio.sleep(1.1)
         await lab.back_up()
         last = await lab.wait_until_stored(await lab.put(b"after"))

@@ -25,6 +25,7 @@ else:
 
 #: Starts every segment. Another format needs another value.
 _MAGIC: Final = b"etcd-segment-1\n"
+_READ_BUFFER_BYTES: Final = 64 * 1024
 #: The revision, its arrival in Unix milliseconds, its two fingerprints, and the lengths of the leases and the events.
 _RECORD_HEADER: Final = struct.Struct(">qqIIII")
 #: A lease's ID and its granted TTL in seconds.
@@ -122,7 +123,8 @@ def decrypt(segment: Segment, content: bytes, identities: Sequence[Any]) -> byte
 def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
     """Yield each revision of the span. Raises `DamagedError` if the content has others."""
     try:
-        with zstd.ZstdFile(io.BytesIO(compressed)) as file:
+        # Each read of a ZstdFile runs Python code, and a record needs several.
+        with io.BufferedReader(zstd.ZstdFile(io.BytesIO(compressed)), _READ_BUFFER_BYTES) as file:
             if file.read(len(_MAGIC)) != _MAGIC:
                 raise DamagedError("It has a format that this release cannot read.")
             owners = None

@@ -24,7 +24,7 @@ from etcd_operator.core.kube.names import Manifest
 
 #: The memory of a replay without any keys: the program, and the segments that are being downloaded.
 _BASE_MEMORY_BYTES = 256 * 2**20
-#: A replay needs about 200 bytes for each key, and twice that with a lease. This allows for values of a few hundred.
+#: A replay needs up to 400 bytes for each key. This allows for a database that is full of keys of 1 KB.
 _MEMORY_PER_QUOTA_BYTE = 0.5
 
 

@@ -106,7 +106,9 @@ class BucketWriter:
         return self._children[level][0][1]
 
     def _write_leaf(self) -> None:
-        entries, elements, content = self._entries, [], []
+        entries = self._entries
+        elements: list[bytes] = []
+        content: list[bytes] = []
         position = LEAF_ELEMENT.size * len(entries)
         for key, value in entries:
             elements.append(LEAF_ELEMENT.pack(self._entry_flags, position, len(key), len(value)))
