@@ -2827,6 +2827,9 @@ spec:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                   maxLength: 512
+                empty:
+                  description: True if a quorum confirms that no key has ever been written. Omitted otherwise.
+                  type: boolean
                 fences:
                   description: |-
                     IDs of the fences with which a migration has stopped all writes, in hexadecimal.
@@ -3570,6 +3573,10 @@ spec:
               message: 'must be 3, 5 or 7 while spec.storage.medium is Memory: a single member would lose all data
                 when its pod is deleted'
               rule: self.spec.storage.medium != 'Memory' || self.spec.members >= 3
+            - fieldPath: .spec.bootstrap.from
+              message: 'cannot be set while spec.storage.medium is Memory: a backup is restored to volumes. Use
+                the medium Disk'
+              rule: self.spec.storage.medium != 'Memory' || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)
             - fieldPath: .spec.hibernation
               message: 'must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods
                 stop'

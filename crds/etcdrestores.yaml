@@ -514,7 +514,7 @@ spec:
                           maxLength: 253
                 safetySnapshot:
                   description: |-
-                    Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field to false to continue. It does not apply to a cluster in which every member has lost its data.
+                    Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field to false to continue. It does not apply to a new, empty cluster, or if every member has lost its data.
 
                     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If none of these exist, it is not encrypted.
                   type: boolean
@@ -571,8 +571,10 @@ spec:
                   type: string
                   maxLength: 512
                 clusterID:
-                  description: etcd cluster ID that the EtcdCluster had when the restore was requested. The restore
-                    replaces no other data.
+                  description: |-
+                    etcd cluster ID that the EtcdCluster had when the restore was requested. The restore replaces no other data.
+
+                    If it is omitted, the cluster had no data then, and the restore runs only while the cluster is empty.
                   type: string
                   maxLength: 512
                 forMigration:

@@ -5790,6 +5790,9 @@ spec:
                     maxLength: 4096
                     type: string
                 type: object
+              empty:
+                description: True if a quorum confirms that no key has ever been written. Omitted otherwise.
+                type: boolean
               endpoints:
                 description: Client addresses of the cluster.
                 properties:
@@ -6249,6 +6252,10 @@ spec:
           message: 'must be 3, 5 or 7 while spec.storage.medium is Memory: a single member would lose all data when
             its pod is deleted'
           rule: self.spec.storage.medium != 'Memory' || self.spec.members >= 3
+        - fieldPath: .spec.bootstrap.from
+          message: 'cannot be set while spec.storage.medium is Memory: a backup is restored to volumes. Use the
+            medium Disk'
+          rule: self.spec.storage.medium != 'Memory' || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)
         - fieldPath: .spec.hibernation
           message: 'must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods stop'
           rule: self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'
@@ -8687,8 +8694,8 @@ spec:
               safetySnapshot:
                 default: true
                 description: 'Whether to back up the current data to the same store first. If that snapshot cannot
-                  be taken, change this field to false to continue. It does not apply to a cluster in which every
-                  member has lost its data.
+                  be taken, change this field to false to continue. It does not apply to a new, empty cluster, or
+                  if every member has lost its data.
 
 
                   If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the
@@ -8728,8 +8735,12 @@ spec:
                 maxLength: 512
                 type: string
               clusterID:
-                description: etcd cluster ID that the EtcdCluster had when the restore was requested. The restore
+                description: 'etcd cluster ID that the EtcdCluster had when the restore was requested. The restore
                   replaces no other data.
+
+
+                  If it is omitted, the cluster had no data then, and the restore runs only while the cluster is
+                  empty.'
                 maxLength: 512
                 type: string
               completedAt:

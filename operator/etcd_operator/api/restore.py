@@ -57,7 +57,7 @@ class EtcdRestoreSpec(ApiModel):
     """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
     """Whether to back up the current data to the same store first. If that snapshot cannot be taken, change this field
-    to false to continue. It does not apply to a cluster in which every member has lost its data.
+    to false to continue. It does not apply to a new, empty cluster, or if every member has lost its data.
 
     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients.
     Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If
@@ -129,7 +129,10 @@ class EtcdRestoreStatus(ResourceStatus):
     cluster: ShortText | None = None
     """Name of the EtcdCluster."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
-    """etcd cluster ID that the EtcdCluster had when the restore was requested. The restore replaces no other data."""
+    """etcd cluster ID that the EtcdCluster had when the restore was requested. The restore replaces no other data.
+
+    If it is omitted, the cluster had no data then, and the restore runs only while the cluster is empty.
+    """
     for_migration: bool | None = None
     """Whether an EtcdMigration created this restore. The value is recorded with the first status, and never changes."""
     expires_at: Time | None = None

@@ -12,6 +12,7 @@ import posixpath
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import islice
 from typing import Any, Literal
 
 import yaml
@@ -89,6 +90,9 @@ class Data:
 
     @property
     def revision(self) -> int:
+        """Every entry counts as a revision, except that an etcd without any write is at revision 1."""
+        if not self.revision_offset and not any(entry.startswith("put ") for _, entry in islice(self.log, self.commit)):
+            return 1
         return self.commit + self.revision_offset
 
     @property

@@ -45,6 +45,8 @@ class RestoreRequest(ApiModel):
     """etcd cluster ID of the data that the request may replace."""
     accepted_at: Time | None = None
     """Time until which the user has chosen this data over all other histories of the cluster in its stores."""
+    only_if_empty: bool | None = None
+    """Whether the request ends as soon as a key has been written to the cluster."""
     revision: int | None = None
     """etcd revision of the backup, if known."""
     keys: int | None = None

@@ -326,6 +326,11 @@ class EtcdCluster(CustomResource):
             field_path=".spec.members",
         ),
         Rule(
+            "self.spec.storage.medium != 'Memory' || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)",
+            "cannot be set while spec.storage.medium is Memory: a backup is restored to volumes. Use the medium Disk",
+            field_path=".spec.bootstrap.from",
+        ),
+        Rule(
             "self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'",
             "must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods stop",
             field_path=".spec.hibernation",

@@ -205,6 +205,8 @@ class EtcdClusterStatus(ResourceStatus):
     """Explanation of the phase."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
+    empty: bool | None = None
+    """True if a quorum confirms that no key has ever been written. Omitted otherwise."""
     fences: Annotated[tuple[ShortText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] | None = None
     """IDs of the fences with which a migration has stopped all writes, in hexadecimal.
 

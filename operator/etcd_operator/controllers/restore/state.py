@@ -90,10 +90,30 @@ class Observation:
 
     @property
     def requested_cluster_id(self) -> str | None:
-        """The ID of the data that the EtcdCluster had when this restore was first observed, or None if it had none."""
+        """The ID of the data that the EtcdCluster had when this restore was requested, or None if it had none.
+
+        The status of a cluster can lag behind its first write. An empty cluster therefore has an ID like any other,
+        unless the restore selects from a whole store: only an empty cluster accepts unrelated data that nobody named.
+        """
         if self.restore.status.phase is not None:
             return self.restore.status.cluster_id
-        return self.cluster.status.cluster_id if self.cluster else None
+        cluster, source = self.cluster, self.restore.spec.from_
+        if cluster is None or self.is_cluster_newer:
+            return None
+        selects_from_store = source.store is not None and source.needs_selection and source.name is None
+        return None if cluster.status.empty and selects_from_store else cluster.status.cluster_id
+
+    @property
+    def is_cluster_newer(self) -> bool:
+        """Whether the EtcdCluster was created after this restore."""
+        created_at = self.cluster.metadata.creation_timestamp if self.cluster else None
+        requested_at = self.restore.metadata.creation_timestamp
+        return created_at is not None and requested_at is not None and created_at > requested_at
+
+    @property
+    def needs_empty_cluster(self) -> bool:
+        """Whether the user has consented to no loss of data, because the cluster had none."""
+        return self.requested_cluster_id is None and not self.restore.is_for_migration
 
     @property
     def expires_at(self) -> datetime | None:

@@ -19,6 +19,7 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
     RestoreReason.TARGET_NOT_RECOVERABLE: "Failed",
     RestoreReason.CLUSTER_INACTIVE: "Failed",
+    RestoreReason.REFUSED: "Failed",
     RestoreReason.EXPIRED: "Failed",
     RestoreReason.ALREADY_FINISHED: "Skipped",
     RestoreReason.ROLLBACK_SKIPPED: "Skipped",

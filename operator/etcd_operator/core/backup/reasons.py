@@ -67,7 +67,6 @@ class RestoreReason(StrEnum):
     SNAPSHOT_FAILED = "SnapshotFailed"
     REQUEST_REJECTED = "RequestRejected"
     CANCELED = "Canceled"
-    # Only an EtcdKeyRestore has this one.
     REFUSED = "Refused"
     # At any later time.
     CLUSTER_BLOCKED = "ClusterBlocked"

@@ -22,6 +22,10 @@ from etcd_operator.core.problem import Problem, sentences
 
 #: The oldest etcd whose snapshots are tested.
 OLDEST_RESTORABLE_MINOR = "3.4"
+IN_MEMORY_MESSAGE = (
+    "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with persistent "
+    "storage and spec.bootstrap.from."
+)
 #: Reasons of a running EtcdBackup that makes no progress. Starting is not one of them: the pod may be saving while its
 #: progress port is unreachable.
 STALLED_BACKUP_REASONS = (

@@ -15,6 +15,9 @@ ROOT_USER = "root"
 #: Above this fraction of the quota, a database counts as full, because the next writes can raise the NOSPACE alarm.
 FULL_QUOTA_FRACTION = 0.9
 
+#: The revision of an etcd to which no key has been written.
+INITIAL_REVISION = 1
+
 
 def hex_id(number: int) -> str:
     """A cluster or member ID as etcdctl prints it: lower-case hex without leading zeros."""

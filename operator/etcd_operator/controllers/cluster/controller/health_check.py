@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.core.etcd.model import Endpoint, MemberProbe
+from etcd_operator.core.etcd.model import INITIAL_REVISION, Endpoint, MemberProbe
 
 #: The total or used size of a database counts as changed when it crosses a multiple of this fraction of the quota.
 SIZE_STEP_FRACTION = 0.01
@@ -45,7 +45,7 @@ class HealthCheck:
                 report,
                 raft_index=0,
                 raft_applied_index=0,
-                revision=0,
+                revision=min(report.revision, INITIAL_REVISION + 1),  # The first write changes status.empty.
                 db_size=int(report.db_size // self._size_step_bytes),
                 db_size_in_use=int(report.db_size_in_use // self._size_step_bytes),
                 errors=tuple(sorted(report.errors)),

@@ -21,6 +21,7 @@ from etcd_operator.api.cluster.status import (
 )
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
+from etcd_operator.controllers.cluster.operations.common.revisions import is_confirmed_empty
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.healing.grace_period import unhealthy_period
@@ -105,6 +106,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         phase=phase,
         message=ready.message,
         cluster_id=applied.cluster_id or None,
+        empty=is_confirmed_empty(state) or None,
         fences=migration_fences(state) or None,
         version=_version(state),
         leader=leader.name if leader else None,

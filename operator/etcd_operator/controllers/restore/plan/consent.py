@@ -1,12 +1,14 @@
 """Ends an EtcdRestore that has not submitted its request and may no longer do so.
 
 A restore discards writes, so it runs only soon after the user asked for it, and only on the data that the cluster had
-at that time. The request carries both limits. After it is submitted, the EtcdCluster controller enforces them.
+at that time. If the cluster had none, the restore runs only until the first write. The request carries these limits.
+After it is submitted, the EtcdCluster controller enforces them.
 """
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import Problem, sentences
 
 _RETRY_HINT = "To restore, create an EtcdRestore with a different name."
@@ -40,6 +42,12 @@ def check_same_data(observed: Observation) -> Problem | None:
         f"The restore changed no data, because EtcdCluster {name} was created, restored or recovered after this "
         f"restore was requested. {_RETRY_HINT}"
     )
+    if observed.needs_empty_cluster:
+        message = (
+            f"The restore changed no data, because EtcdCluster {name} got its data after this restore was requested. "
+            "To replace that data, create an EtcdRestore with a different name. To restore a new cluster before "
+            "clients can write to it, use spec.bootstrap.from."
+        )
     return Problem(reason=RestoreReason.SUPERSEDED, message=message)
 
 
@@ -51,10 +59,10 @@ def _is_refused(observed: Observation, reason: RestoreReason) -> bool:
 def _has_other_data(observed: Observation, cluster: EtcdCluster) -> bool:
     if not cluster.status.bootstrap:
         return False  # The restore history is not known yet. It may show that this restore must be skipped.
-    created_at, requested_at = cluster.metadata.creation_timestamp, observed.restore.metadata.creation_timestamp
-    if created_at and requested_at and created_at > requested_at:
-        return True
-    return cluster.status.cluster_id != observed.requested_cluster_id
+    if observed.needs_empty_cluster:
+        available = find_condition(cluster.status.conditions, "Available")
+        return not cluster.status.empty and available is not None and available.status == "True"
+    return observed.is_cluster_newer or cluster.status.cluster_id != observed.requested_cluster_id
 
 
 def check_cluster_active(observed: Observation) -> Problem | None:

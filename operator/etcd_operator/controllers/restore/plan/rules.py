@@ -19,7 +19,7 @@ from etcd_operator.controllers.restore.plan.steps import mark_damaged_backup, se
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restorable import request_for, version_problem
+from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import delete_store_pod
@@ -38,10 +38,6 @@ IDENTITY_POLL_SECONDS = 10.0
 #: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
 _READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
 _SKIP_SNAPSHOT_HINT = "To restore without a safety snapshot, set spec.safetySnapshot to false."
-_NEW_CLUSTER_HINT = (
-    "This restore does not replace data that the cluster gets later. To create a cluster from a backup, use "
-    "spec.bootstrap.from in the EtcdCluster."
-)
 
 
 #: A plan without steps reports the EtcdCluster's progress. None lets the next rule decide.
@@ -132,7 +128,10 @@ def _check_cluster_exists(observed: Observation) -> Outcome:
         return None
     if deleted := consent.check_same_data(observed):
         return deleted
-    message = f"EtcdCluster {observed.cluster_name} does not exist in this namespace. {_NEW_CLUSTER_HINT}"
+    message = (
+        f"EtcdCluster {observed.cluster_name} does not exist in this namespace. "
+        "If you create it, this restore runs while it is still empty."
+    )
     return Problem(reason=RestoreReason.CLUSTER_NOT_FOUND, message=message)
 
 
@@ -208,12 +207,22 @@ def _wait_for_resume(observed: Observation) -> Outcome:
 
 
 def _wait_for_bootstrap(observed: Observation) -> Outcome:
-    """Wait for the restore history, which decides whether this restore is skipped or fails."""
+    """Wait for the restore history and, if needed, for proof that the cluster is empty. Both can end the restore."""
     assert observed.cluster is not None
-    if observed.cluster.status.bootstrap:
+    status = observed.cluster.status
+    if status.bootstrap and (status.empty or not observed.needs_empty_cluster):
         return None
-    message = f"EtcdCluster {observed.cluster_name} has not bootstrapped. {_NEW_CLUSTER_HINT}"
-    return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message)
+    degraded = find_condition(status.conditions, "Degraded")
+    obstacle = degraded.message if degraded and degraded.status == "True" else None
+    message = sentences(f"Waiting for EtcdCluster {observed.cluster_name} to start.", obstacle)
+    return Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=message, transient=obstacle is None)
+
+
+def _check_storage(observed: Observation) -> Outcome:
+    assert observed.cluster is not None
+    if observed.cluster.spec.storage.medium != "Memory":
+        return None
+    return Problem(reason=RestoreReason.REFUSED, message=IN_MEMORY_MESSAGE)
 
 
 def _check_version(observed: Observation) -> Outcome:
@@ -248,7 +257,7 @@ def _record_source(observed: Observation) -> Outcome:
 def _ensure_safety_snapshot(observed: Observation) -> Outcome:
     """Back up the current data before the restore. An outage waives nothing, because the data can return."""
     assert observed.cluster is not None
-    if not observed.restore.spec.safety_snapshot:
+    if not observed.restore.spec.safety_snapshot or observed.needs_empty_cluster:
         return None
     snapshot = observed.snapshot
     if snapshot is None:
@@ -317,7 +326,11 @@ def _submit_request(observed: Observation) -> Outcome:
     if observed.restore.is_for_migration:
         request = request.model_copy(update={"for_migration": True})
     else:
-        limits = {"expires_at": observed.expires_at, "cluster_id": observed.requested_cluster_id}
+        limits = {
+            "expires_at": observed.expires_at,
+            "cluster_id": observed.requested_cluster_id,
+            "only_if_empty": observed.needs_empty_cluster or None,
+        }
         request = request.model_copy(update=limits)
     message = f"Restoring backup {observed.source.location.stored_name} to EtcdCluster {observed.cluster_name}."
     if observed.restore.spec.safety_snapshot and observed.snapshot is None:
@@ -335,6 +348,7 @@ _RULES: tuple[Rule, ...] = (
     _wait_for_other_restore,
     _plan_rollback,
     _report_progress,
+    _check_storage,
     _wait_for_bootstrap,
     _check_source,
     _wait_for_resume,

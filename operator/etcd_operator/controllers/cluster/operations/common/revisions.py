@@ -5,6 +5,7 @@ The new data must start above every revision that clients have seen. See `core.b
 
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.backup.revision_bump import revision_bump
+from etcd_operator.core.etcd.model import INITIAL_REVISION
 
 
 def highest_revision(state: ClusterState) -> int:
@@ -19,6 +20,16 @@ def highest_revision(state: ClusterState) -> int:
     if restored and not restored.migration_fences:
         revisions.append(restored.revision_before)
     return max(revisions, default=0)
+
+
+def has_had_writes(state: ClusterState) -> bool:
+    """Whether a key is known to have been written or restored. Users, roles and leases do not raise the revision."""
+    return highest_revision(state) > INITIAL_REVISION
+
+
+def is_confirmed_empty(state: ClusterState) -> bool:
+    """Whether a quorum confirms that no key has ever been written."""
+    return state.applied.bootstrapped and state.membership.confirmed and highest_revision(state) == INITIAL_REVISION
 
 
 def bump_for(state: ClusterState, source_revision: int) -> int:

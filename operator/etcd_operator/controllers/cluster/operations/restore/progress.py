@@ -10,7 +10,7 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
     ABANDONED_MESSAGE,
     consent_problem,
     describe_missing_backup,
-    describe_unconfirmed_fence,
+    describe_unconfirmed_condition,
     hash_restore_request,
     is_bootstrap_backup_skipped,
     is_refused_as_abandoned,
@@ -177,7 +177,7 @@ def _progress_before_cutover(state: ClusterState, restore: PendingRestore) -> Re
         problem = describe_relay_problem(state) or describe_cutover_blocker(state) or next(pod_problems, None)
         problem = describe_unrelated_backup(state) or problem
         if problem is None and all(volume.done for volume in volumes):
-            problem = describe_unconfirmed_fence(state, restore)
+            problem = describe_unconfirmed_condition(state, restore)
     result = _build_progress(state, restore.id, "RollingBack" if restore.rollback else phase, message)
     return result.model_copy(update={"error": problem})
 

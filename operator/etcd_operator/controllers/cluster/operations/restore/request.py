@@ -6,12 +6,13 @@ import json
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.restore import BootstrapSpec, RestoreRequest
+from etcd_operator.controllers.cluster.operations.common.revisions import has_had_writes, is_confirmed_empty
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restorable import version_problem
+from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.problem import Problem, sentences
@@ -134,6 +135,8 @@ def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | N
     if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
         message = "The cluster was created, restored or recovered after the request."
         return Problem(reason=RestoreReason.SUPERSEDED, message=message)
+    if request.only_if_empty and has_had_writes(state):
+        return Problem(reason=RestoreReason.SUPERSEDED, message="The cluster got data after the request.")
     return None
 
 
@@ -142,10 +145,7 @@ def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | N
     if problem := consent_problem(state, request):
         return problem.message
     if applied.in_memory:
-        return (
-            "A cluster that stores its data in memory cannot be restored in place. Create an EtcdCluster with "
-            "persistent storage and spec.bootstrap.from."
-        )
+        return IN_MEMORY_MESSAGE
     if request.rollback:
         return _rollback_problem(state, request) or fence_problem(state, request)
     if request.location is None:
@@ -177,13 +177,18 @@ def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
     return None
 
 
-def describe_unconfirmed_fence(state: ClusterState, restore: PendingRestore) -> str | None:
+def describe_unconfirmed_condition(state: ClusterState, restore: PendingRestore) -> str | None:
     """Describe why the cutover must wait for a quorum, or return `None` if it need not.
+
+    Members that do not respond may have accepted writes, so only a quorum can confirm that the cluster is still empty.
 
     A restore for a migration and its rollback both require a fence. Only a quorum can confirm that the fence has not
     been lifted since the status reported it. There is one exception: a migration lifts the fence of the restored data
     only after the restore has completed, so an incomplete restore can be rolled back without a quorum.
     """
+    request = requested_restore(state)
+    if request and request.only_if_empty and not is_confirmed_empty(state):
+        return "Waiting for a quorum to confirm that the cluster is empty."
     restored = state.applied.restored
     may_be_open = restored is not None and bool(restored.migration_fences) and restored.phase == "Completed"
     needs_fence = restore.for_migration or (restore.rollback and may_be_open)

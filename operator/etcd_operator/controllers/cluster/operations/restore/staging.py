@@ -25,7 +25,7 @@ from etcd_operator.controllers.cluster.operations.restore.cutover import fail_if
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.operations.restore.request import (
     describe_missing_backup,
-    describe_unconfirmed_fence,
+    describe_unconfirmed_condition,
     hash_restore_request,
     pending_restore_request,
     restore_request_problem,
@@ -118,7 +118,7 @@ def _stage_volumes(state: ClusterState, source: DataSource, restore: PendingRest
         return Plan(waiting=unrelated)
     if pod_on_unreachable_node(state) or not all(volume.done for volume in volumes):
         return Plan(waiting=progress)
-    if unconfirmed := describe_unconfirmed_fence(state, restore):
+    if unconfirmed := describe_unconfirmed_condition(state, restore):
         return Plan(waiting=f"All volumes are staged. {unconfirmed}")
     return _begin_cutover(state, restore, volumes)
 
