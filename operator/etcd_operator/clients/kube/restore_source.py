@@ -68,13 +68,13 @@ async def resolve_source(
 
 
 async def resolve_restore_source(
-    runs: StoreRunReader, restore: AnyRestore, cluster: EtcdCluster, now: datetime
+    runs: StoreRunReader, restore: AnyRestore, cluster: EtcdCluster, now: datetime, *, only_if_empty: bool = False
 ) -> Resolution:
     """Return the source that the status has recorded, or else resolve `spec.from`."""
     if restore.status.source:
         return restore.status.source, None
     source, run = await resolve_source(runs, restore, restore.spec.from_, restore.spec.decryption, cluster, now)
-    return (check_related(restore, run, cluster) if run else None) or source, run
+    return (check_related(restore, run, cluster) if run and not only_if_empty else None) or source, run
 
 
 async def read_known_cluster(reader: Reader, namespace: str, name: str) -> KnownCluster:

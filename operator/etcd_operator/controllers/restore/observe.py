@@ -51,7 +51,9 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
     if restore.status.source or observed.has_ended:
         observed = replace(observed, finished_search=await find_selection_pod(kube, restore, restore.spec.from_))
     elif observed.cluster:
-        source, search = await resolve_restore_source(runs, restore, observed.cluster, now)
+        source, search = await resolve_restore_source(
+            runs, restore, observed.cluster, now, only_if_empty=observed.needs_empty_cluster
+        )
         observed = replace(observed, source=source, search=search)
     if not (observed.request or observed.progress):
         observed = replace(observed, identity=await read_identity(kube, restore))

@@ -14,6 +14,7 @@ from etcd_operator.core.problem import Problem
 
 def is_related(origin: str, cluster_id: str, cluster: EtcdCluster) -> bool:
     """Whether a backup is from this EtcdCluster, from an earlier one of its name, or from the source of its data.
+    A restore that runs only while the cluster is empty replaces nothing, and needs no such check.
 
     `origin` is the "NAMESPACE/NAME" of the backup's EtcdCluster.
     """
