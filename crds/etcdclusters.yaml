@@ -2273,6 +2273,15 @@ spec:
                       message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name
                         the backup
                       rule: '!has(self.decryption) || has(self.from)'
+                    - fieldPath: .startEmptyIfNoBackup
+                      message: requires spec.bootstrap.from with only store or scheduleRef, which selects the latest
+                        data
+                      rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)
+                        && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)'
+                    - fieldPath: .startEmptyIfNoBackup
+                      message: 'requires an object store: a volume without backups may only be a new or wrong one.
+                        Remove this field'
+                      rule: '!self.startEmptyIfNoBackup || !has(self.from) || !has(self.from.store) || !has(self.from.store.volume)'
                   properties:
                     from:
                       description: |-
@@ -2678,6 +2687,13 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 9007199254740992
+                    startEmptyIfNoBackup:
+                      description: |-
+                        Whether to start empty if the object store is readable and has no backup or segment, not even a damaged one.
+
+                        One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap.
+                      type: boolean
+                      default: false
                     decryption:
                       description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
                         this field and the Secret.
@@ -2703,6 +2719,8 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                  default:
+                    startEmptyIfNoBackup: false
                 paused:
                   description: |-
                     If true, the operator reports status but makes no changes. Use it during manual maintenance.
@@ -2780,6 +2798,8 @@ spec:
                 recovery:
                   acceptDataLoss: false
                   skipRevisionBump: false
+                bootstrap:
+                  startEmptyIfNoBackup: false
                 paused: false
                 hibernation: Disabled
             status:
@@ -3459,7 +3479,7 @@ spec:
                       description: |-
                         Phase of the restore. It can be canceled until the members switch to the restored data.
 
-                        Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data.
+                        Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).
                       type: string
                       enum:
                         - Staging
@@ -3469,6 +3489,7 @@ spec:
                         - Failed
                         - RollingBack
                         - RolledBack
+                        - Skipped
                     reason:
                       description: |-
                         Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing or RollbackFailed.
@@ -3481,6 +3502,395 @@ spec:
                         phase.
                       type: string
                       maxLength: 512
+                    source:
+                      description: The data that spec.bootstrap.from has selected. An EtcdRestore has this in its
+                        own status.
+                      type: object
+                      required:
+                        - location
+                      properties:
+                        location:
+                          description: Location of the backup.
+                          type: object
+                          required:
+                            - store
+                          x-kubernetes-validations:
+                            - message: must specify exactly one of name or snapshot
+                              rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
+                          properties:
+                            store:
+                              description: Storage that contains the backup.
+                              type: object
+                              x-kubernetes-validations:
+                                - message: must specify exactly one of s3, gcs, azure or volume
+                                  rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                                    isSet)'
+                              properties:
+                                s3:
+                                  description: Amazon S3 or an S3-compatible service.
+                                  type: object
+                                  required:
+                                    - bucket
+                                  x-kubernetes-validations:
+                                    - fieldPath: .pathStyle
+                                      message: must be true if endpoint is an IP address
+                                      rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                                    - fieldPath: .kmsKeyID
+                                      message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                                      rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                        != ''AES256'''
+                                    - fieldPath: .caRef
+                                      message: has no effect on an http:// endpoint, which is not encrypted. Use
+                                        an https:// endpoint, or omit caRef
+                                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                    - fieldPath: .storageClass
+                                      message: must not be an archive class, whose objects can be neither verified
+                                        nor restored without a retrieval request
+                                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                        ''DEEP_ARCHIVE''])'
+                                  properties:
+                                    prefix:
+                                      description: Prefix for object names, such as tenant-a/.
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    caRef:
+                                      description: Secret with the CA certificate of the server or the proxy in
+                                        ca.crt. Not needed for a publicly trusted CA.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                    proxyURL:
+                                      description: |-
+                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                      type: string
+                                      maxLength: 300
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    storageClass:
+                                      description: |-
+                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                        Defaults to that of the store. The class must allow reads at any time.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9_-]+$
+                                    serviceAccountName:
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    bucket:
+                                      description: Name of the bucket, which must exist.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 222
+                                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                    region:
+                                      description: The bucket's region.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9-]+$
+                                    endpoint:
+                                      description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                        Omit for Amazon S3.
+                                      type: string
+                                      maxLength: 512
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                    pathStyle:
+                                      description: Whether to put the bucket name in the request path, which all
+                                        servers support, instead of the host name.
+                                      type: boolean
+                                    credentialsRef:
+                                      description: |-
+                                        Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
+
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                    checksum:
+                                      description: |-
+                                        Checksum header of uploads. Object Lock requires it, and some S3-compatible services reject it.
+
+                                        If omitted, an upload has the header, and is repeated without it if the store rejects the request.
+                                      type: string
+                                      enum:
+                                        - SHA256
+                                        - None
+                                    serverSideEncryption:
+                                      description: Encryption that uploads request from the store. If omitted, the
+                                        default of the bucket applies.
+                                      type: string
+                                      enum:
+                                        - AES256
+                                        - aws:kms
+                                        - aws:kms:dsse
+                                    kmsKeyID:
+                                      description: ID, alias or ARN of the KMS key for serverSideEncryption. If
+                                        omitted, the store chooses the key.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 512
+                                      pattern: ^[A-Za-z0-9:/_.-]+$
+                                gcs:
+                                  description: Google Cloud Storage.
+                                  type: object
+                                  required:
+                                    - bucket
+                                  properties:
+                                    prefix:
+                                      description: Prefix for object names, such as tenant-a/.
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    caRef:
+                                      description: Secret with the CA certificate of the server or the proxy in
+                                        ca.crt. Not needed for a publicly trusted CA.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                    proxyURL:
+                                      description: |-
+                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                      type: string
+                                      maxLength: 300
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    storageClass:
+                                      description: |-
+                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                        Defaults to that of the store. The class must allow reads at any time.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9_-]+$
+                                    serviceAccountName:
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    bucket:
+                                      description: Name of the bucket, which must exist.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 222
+                                      pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                    credentialsRef:
+                                      description: |-
+                                        Secret with a Google service account key in credentials.json.
+
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                azure:
+                                  description: Azure Blob Storage.
+                                  type: object
+                                  required:
+                                    - account
+                                    - container
+                                  x-kubernetes-validations:
+                                    - fieldPath: .caRef
+                                      message: has no effect on an http:// endpoint, which is not encrypted. Use
+                                        an https:// endpoint, or omit caRef
+                                      rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                    - fieldPath: .storageClass
+                                      message: must not be an archive class, whose objects can be neither verified
+                                        nor restored without a retrieval request
+                                      rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                                  properties:
+                                    prefix:
+                                      description: Prefix for object names, such as tenant-a/.
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    caRef:
+                                      description: Secret with the CA certificate of the server or the proxy in
+                                        ca.crt. Not needed for a publicly trusted CA.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                    proxyURL:
+                                      description: |-
+                                        URL of the HTTP proxy through which pods reach the store, such as http://proxy.example:3128.
+
+                                        If the proxy requires a login, add the key PROXY_CREDENTIALS with the value USER:PASSWORD to credentialsRef.
+                                      type: string
+                                      maxLength: 300
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    storageClass:
+                                      description: |-
+                                        Storage class or access tier of new objects, such as STANDARD_IA, NEARLINE or Cool.
+
+                                        Defaults to that of the store. The class must allow reads at any time.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 63
+                                      pattern: ^[A-Za-z0-9_-]+$
+                                    serviceAccountName:
+                                      description: ServiceAccount that provides the cloud identity for accessing
+                                        the store. It needs no RBAC permissions.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    account:
+                                      description: Name of the storage account.
+                                      type: string
+                                      minLength: 3
+                                      maxLength: 24
+                                      pattern: ^[a-z0-9]+$
+                                    container:
+                                      description: Name of the container, which must exist.
+                                      type: string
+                                      minLength: 3
+                                      maxLength: 63
+                                      pattern: ^[a-z0-9][a-z0-9-]*$
+                                    endpoint:
+                                      description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                                      type: string
+                                      maxLength: 512
+                                      pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                    credentialsRef:
+                                      description: |-
+                                        Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID, AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
+
+                                        If omitted, pods use the cloud identity of serviceAccountName or of their node.
+                                      type: object
+                                      required:
+                                        - name
+                                      properties:
+                                        name:
+                                          description: Name of the object.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 253
+                                volume:
+                                  description: A PersistentVolumeClaim in the same namespace.
+                                  type: object
+                                  required:
+                                    - claimName
+                                  properties:
+                                    claimName:
+                                      description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient,
+                                        because a restore mounts it in only one pod.
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 253
+                                    path:
+                                      description: Directory on the volume. It is created if it does not exist.
+                                      type: string
+                                      maxLength: 256
+                                      pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                            name:
+                              description: |-
+                                Name of the EtcdBackup that created the backup.
+
+                                The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the backup is encrypted.
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                            snapshot:
+                              description: A snapshot file to import, instead of a backup that this operator created.
+                              type: object
+                              required:
+                                - path
+                              properties:
+                                path:
+                                  description: |-
+                                    Path of the file, relative to the store's prefix or directory.
+
+                                    The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip. Its content determines the format.
+                                  type: string
+                                  maxLength: 253
+                                  pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@,
+                                    ()-]*)*$
+                                sha256:
+                                  description: Expected SHA-256 digest of the file as it is stored, which sha256sum
+                                    prints. Any other file is rejected.
+                                  type: string
+                                  maxLength: 64
+                                  pattern: ^[0-9A-Fa-f]{64}$
+                                allowMissingChecksum:
+                                  description: |-
+                                    Whether to accept a copy of a member's file member/snap/db, which lacks the checksum that ends a snapshot.
+
+                                    Such a copy can lack the member's latest writes, and damage to its keys and values cannot be detected.
+                                  type: boolean
+                            revision:
+                              description: The etcd revision to recover. The recorded revisions up to this one are
+                                added to the named backup.
+                              type: integer
+                              minimum: 1
+                              maximum: 9007199254740992
+                        time:
+                          description: Time when the backup was taken, if known.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                        revision:
+                          description: etcd revision of the backup, if known.
+                          type: integer
+                        keys:
+                          description: Number of keys in the backup, if known.
+                          type: integer
+                        sha256:
+                          description: SHA-256 digest of the snapshot, if known.
+                          type: string
+                          maxLength: 512
+                        etcdVersion:
+                          description: etcd version that produced the snapshot, if known.
+                          type: string
+                          maxLength: 512
+                        snapshotBytes:
+                          description: Uncompressed size of the snapshot in bytes, if known.
+                          type: integer
+                        recipients:
+                          description: Public keys that the backup is encrypted for, if it is known to be encrypted.
+                          type: array
+                          maxItems: 32
+                          items:
+                            type: string
+                            maxLength: 512
+                          x-kubernetes-list-type: atomic
                     message:
                       description: Human-readable description of the current step, anything that blocks it, and
                         any action to take.

@@ -2640,6 +2640,8 @@ spec:
                 networkPolicy: Managed
               accessControl:
                 enabled: false
+              bootstrap:
+                startEmptyIfNoBackup: false
               defragmentation:
                 minUnusedPercent: 45
                 minUnusedSize: 100Mi
@@ -3234,6 +3236,8 @@ spec:
                 - '3.6'
                 type: string
               bootstrap:
+                default:
+                  startEmptyIfNoBackup: false
                 description: Initial data for a new cluster. If omitted, the cluster starts empty.
                 properties:
                   decryption:
@@ -3682,12 +3686,31 @@ spec:
                     - fieldPath: .revision
                       message: cannot be combined with time. Remove one of them
                       rule: '!has(self.time) || !has(self.revision)'
+                  startEmptyIfNoBackup:
+                    default: false
+                    description: 'Whether to start empty if the object store is readable and has no backup or segment,
+                      not even a damaged one.
+
+
+                      One manifest then serves the first installation and every rebuild. A mistyped prefix looks
+                      like a first installation, so status.restore and a Warning event report an empty start. It
+                      has no effect after bootstrap.'
+                    type: boolean
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .decryption
                   message: has no effect without spec.bootstrap.from, and the cluster would start empty. Name the
                     backup
                   rule: '!has(self.decryption) || has(self.from)'
+                - fieldPath: .startEmptyIfNoBackup
+                  message: requires spec.bootstrap.from with only store or scheduleRef, which selects the latest
+                    data
+                  rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)
+                    && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)'
+                - fieldPath: .startEmptyIfNoBackup
+                  message: 'requires an object store: a volume without backups may only be a new or wrong one. Remove
+                    this field'
+                  rule: '!self.startEmptyIfNoBackup || !has(self.from) || !has(self.from.store) || !has(self.from.store.volume)'
               clients:
                 description: 'Applications that each receive a client certificate in a Secret, in this namespace
                   and in others that opt in.
@@ -6159,7 +6182,7 @@ spec:
                       Stopping: all members are stopping. Starting: the restored cluster is starting and being checked.
                       Completed: it serves the restored data. Failed: the message gives the cause and says which
                       data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous
-                      data.'
+                      data. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).'
                     enum:
                     - Staging
                     - Stopping
@@ -6168,6 +6191,7 @@ spec:
                     - Failed
                     - RollingBack
                     - RolledBack
+                    - Skipped
                     type: string
                   reason:
                     description: 'Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing
@@ -6189,6 +6213,414 @@ spec:
                     format: date-time
                     maxLength: 64
                     type: string
+                  source:
+                    description: The data that spec.bootstrap.from has selected. An EtcdRestore has this in its
+                      own status.
+                    properties:
+                      etcdVersion:
+                        description: etcd version that produced the snapshot, if known.
+                        maxLength: 512
+                        type: string
+                      keys:
+                        description: Number of keys in the backup, if known.
+                        type: integer
+                      location:
+                        description: Location of the backup.
+                        properties:
+                          name:
+                            description: 'Name of the EtcdBackup that created the backup.
+
+
+                              The stored objects are NAME.json and NAME.ID.db.zst, or NAME.ID.db.zst.age if the
+                              backup is encrypted.'
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
+                            type: string
+                          revision:
+                            description: The etcd revision to recover. The recorded revisions up to this one are
+                              added to the named backup.
+                            maximum: 9007199254740992
+                            minimum: 1
+                            type: integer
+                          snapshot:
+                            description: A snapshot file to import, instead of a backup that this operator created.
+                            properties:
+                              allowMissingChecksum:
+                                description: 'Whether to accept a copy of a member''s file member/snap/db, which
+                                  lacks the checksum that ends a snapshot.
+
+
+                                  Such a copy can lack the member''s latest writes, and damage to its keys and values
+                                  cannot be detected.'
+                                type: boolean
+                              path:
+                                description: 'Path of the file, relative to the store''s prefix or directory.
+
+
+                                  The file can be uncompressed, or compressed with gzip, zlib, LZW, zstd or zip.
+                                  Its content determines the format.'
+                                maxLength: 253
+                                pattern: ^[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*(/[A-Za-z0-9_=][A-Za-z0-9._=:+@, ()-]*)*$
+                                type: string
+                              sha256:
+                                description: Expected SHA-256 digest of the file as it is stored, which sha256sum
+                                  prints. Any other file is rejected.
+                                maxLength: 64
+                                pattern: ^[0-9A-Fa-f]{64}$
+                                type: string
+                            required:
+                            - path
+                            type: object
+                          store:
+                            description: Storage that contains the backup.
+                            properties:
+                              azure:
+                                description: Azure Blob Storage.
+                                properties:
+                                  account:
+                                    description: Name of the storage account.
+                                    maxLength: 24
+                                    minLength: 3
+                                    pattern: ^[a-z0-9]+$
+                                    type: string
+                                  caRef:
+                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                      Not needed for a publicly trusted CA.
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
+                                  container:
+                                    description: Name of the container, which must exist.
+                                    maxLength: 63
+                                    minLength: 3
+                                    pattern: ^[a-z0-9][a-z0-9-]*$
+                                    type: string
+                                  credentialsRef:
+                                    description: 'Secret with AZURE_STORAGE_ACCOUNT_KEY, or with AZURE_CLIENT_ID,
+                                      AZURE_CLIENT_SECRET and AZURE_TENANT_ID.
+
+
+                                      If omitted, pods use the cloud identity of serviceAccountName or of their
+                                      node.'
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: URL of the Blob service. Defaults to https://ACCOUNT.blob.core.windows.net.
+                                    maxLength: 512
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                    type: string
+                                  prefix:
+                                    description: Prefix for object names, such as tenant-a/.
+                                    maxLength: 256
+                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    type: string
+                                  proxyURL:
+                                    description: 'URL of the HTTP proxy through which pods reach the store, such
+                                      as http://proxy.example:3128.
+
+
+                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
+                                      USER:PASSWORD to credentialsRef.'
+                                    maxLength: 300
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    type: string
+                                  serviceAccountName:
+                                    description: ServiceAccount that provides the cloud identity for accessing the
+                                      store. It needs no RBAC permissions.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  storageClass:
+                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                      NEARLINE or Cool.
+
+
+                                      Defaults to that of the store. The class must allow reads at any time.'
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
+                                    type: string
+                                required:
+                                - account
+                                - container
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .caRef
+                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
+                                    https:// endpoint, or omit caRef
+                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                - fieldPath: .storageClass
+                                  message: must not be an archive class, whose objects can be neither verified nor
+                                    restored without a retrieval request
+                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
+                              gcs:
+                                description: Google Cloud Storage.
+                                properties:
+                                  bucket:
+                                    description: Name of the bucket, which must exist.
+                                    maxLength: 222
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                    type: string
+                                  caRef:
+                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                      Not needed for a publicly trusted CA.
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
+                                  credentialsRef:
+                                    description: 'Secret with a Google service account key in credentials.json.
+
+
+                                      If omitted, pods use the cloud identity of serviceAccountName or of their
+                                      node.'
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
+                                  prefix:
+                                    description: Prefix for object names, such as tenant-a/.
+                                    maxLength: 256
+                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    type: string
+                                  proxyURL:
+                                    description: 'URL of the HTTP proxy through which pods reach the store, such
+                                      as http://proxy.example:3128.
+
+
+                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
+                                      USER:PASSWORD to credentialsRef.'
+                                    maxLength: 300
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    type: string
+                                  serviceAccountName:
+                                    description: ServiceAccount that provides the cloud identity for accessing the
+                                      store. It needs no RBAC permissions.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  storageClass:
+                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                      NEARLINE or Cool.
+
+
+                                      Defaults to that of the store. The class must allow reads at any time.'
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
+                                    type: string
+                                required:
+                                - bucket
+                                type: object
+                              s3:
+                                description: Amazon S3 or an S3-compatible service.
+                                properties:
+                                  bucket:
+                                    description: Name of the bucket, which must exist.
+                                    maxLength: 222
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                                    type: string
+                                  caRef:
+                                    description: Secret with the CA certificate of the server or the proxy in ca.crt.
+                                      Not needed for a publicly trusted CA.
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
+                                  checksum:
+                                    description: 'Checksum header of uploads. Object Lock requires it, and some
+                                      S3-compatible services reject it.
+
+
+                                      If omitted, an upload has the header, and is repeated without it if the store
+                                      rejects the request.'
+                                    enum:
+                                    - SHA256
+                                    - None
+                                    type: string
+                                  credentialsRef:
+                                    description: 'Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
+                                      and, for temporary credentials, AWS_SESSION_TOKEN.
+
+
+                                      If omitted, pods use the cloud identity of serviceAccountName or of their
+                                      node.'
+                                    properties:
+                                      name:
+                                        description: Name of the object.
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: string
+                                    required:
+                                    - name
+                                    type: object
+                                  endpoint:
+                                    description: URL of an S3-compatible service, such as https://s3.example:9000.
+                                      Omit for Amazon S3.
+                                    maxLength: 512
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
+                                    type: string
+                                  kmsKeyID:
+                                    description: ID, alias or ARN of the KMS key for serverSideEncryption. If omitted,
+                                      the store chooses the key.
+                                    maxLength: 512
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9:/_.-]+$
+                                    type: string
+                                  pathStyle:
+                                    description: Whether to put the bucket name in the request path, which all servers
+                                      support, instead of the host name.
+                                    type: boolean
+                                  prefix:
+                                    description: Prefix for object names, such as tenant-a/.
+                                    maxLength: 256
+                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
+                                    type: string
+                                  proxyURL:
+                                    description: 'URL of the HTTP proxy through which pods reach the store, such
+                                      as http://proxy.example:3128.
+
+
+                                      If the proxy requires a login, add the key PROXY_CREDENTIALS with the value
+                                      USER:PASSWORD to credentialsRef.'
+                                    maxLength: 300
+                                    pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?$
+                                    type: string
+                                  region:
+                                    description: The bucket's region.
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9-]+$
+                                    type: string
+                                  serverSideEncryption:
+                                    description: Encryption that uploads request from the store. If omitted, the
+                                      default of the bucket applies.
+                                    enum:
+                                    - AES256
+                                    - aws:kms
+                                    - aws:kms:dsse
+                                    type: string
+                                  serviceAccountName:
+                                    description: ServiceAccount that provides the cloud identity for accessing the
+                                      store. It needs no RBAC permissions.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  storageClass:
+                                    description: 'Storage class or access tier of new objects, such as STANDARD_IA,
+                                      NEARLINE or Cool.
+
+
+                                      Defaults to that of the store. The class must allow reads at any time.'
+                                    maxLength: 63
+                                    minLength: 1
+                                    pattern: ^[A-Za-z0-9_-]+$
+                                    type: string
+                                required:
+                                - bucket
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .pathStyle
+                                  message: must be true if endpoint is an IP address
+                                  rule: self.pathStyle || !has(self.endpoint) || !self.endpoint.matches('://([[]|[0-9.]+(:|/|$))')
+                                - fieldPath: .kmsKeyID
+                                  message: requires serverSideEncryption aws:kms or aws:kms:dsse
+                                  rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption
+                                    != ''AES256'''
+                                - fieldPath: .caRef
+                                  message: has no effect on an http:// endpoint, which is not encrypted. Use an
+                                    https:// endpoint, or omit caRef
+                                  rule: '!has(self.caRef) || !has(self.endpoint) || self.endpoint.startsWith(''https://'')'
+                                - fieldPath: .storageClass
+                                  message: must not be an archive class, whose objects can be neither verified nor
+                                    restored without a retrieval request
+                                  rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'',
+                                    ''DEEP_ARCHIVE''])'
+                              volume:
+                                description: A PersistentVolumeClaim in the same namespace.
+                                properties:
+                                  claimName:
+                                    description: Name of the PersistentVolumeClaim. ReadWriteOnce is sufficient,
+                                      because a restore mounts it in only one pod.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                  path:
+                                    description: Directory on the volume. It is created if it does not exist.
+                                    maxLength: 256
+                                    pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
+                                    type: string
+                                required:
+                                - claimName
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - message: must specify exactly one of s3, gcs, azure or volume
+                              rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
+                                isSet)'
+                        required:
+                        - store
+                        type: object
+                        x-kubernetes-validations:
+                        - message: must specify exactly one of name or snapshot
+                          rule: '[has(self.name), has(self.snapshot)].exists_one(isSet, isSet)'
+                      recipients:
+                        description: Public keys that the backup is encrypted for, if it is known to be encrypted.
+                        items:
+                          maxLength: 512
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      revision:
+                        description: etcd revision of the backup, if known.
+                        type: integer
+                      sha256:
+                        description: SHA-256 digest of the snapshot, if known.
+                        maxLength: 512
+                        type: string
+                      snapshotBytes:
+                        description: Uncompressed size of the snapshot in bytes, if known.
+                        type: integer
+                      time:
+                        description: Time when the backup was taken, if known.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - location
+                    type: object
                 required:
                 - id
                 - phase

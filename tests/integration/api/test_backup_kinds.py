@@ -148,6 +148,31 @@ def test_every_kind_accepts_each_place_and_point(kubectl: Kubectl, place: Manife
         kubectl.ok("create", "--dry-run=server", "-f", "-", stdin=manifest)
 
 
+@pytest.mark.parametrize(
+    ("source", "message"),
+    [
+        ({"store": STORE}, ""),
+        ({"scheduleRef": NAMED}, ""),
+        (None, "selects the latest data"),
+        ({"backupRef": NAMED}, "selects the latest data"),
+        ({"store": STORE, **NAMED}, "selects the latest data"),
+        ({"scheduleRef": NAMED, "time": TIME}, "selects the latest data"),
+        ({"store": {"volume": {"claimName": "a"}}}, "requires an object store"),
+    ],
+)
+def test_empty_start_needs_the_latest_of_an_object_store(
+    kubectl: Kubectl, source: Manifest | None, message: str
+) -> None:
+    manifest = _object("EtcdCluster", "a", {"bootstrap": {"from": source, "startEmptyIfNoBackup": True}})
+    result = kubectl("create", "--dry-run=server", "-f", "-", stdin=manifest)
+    assert (result.returncode != 0, message in result.stderr) == (bool(message), True)
+
+
+def test_cluster_in_memory_has_no_source(kubectl: Kubectl) -> None:
+    manifest = _object("EtcdCluster", "a", {"storage": {"medium": "Memory"}, "bootstrap": {"from": LOCATION}})
+    assert_rejected(kubectl.apply(manifest), "spec.bootstrap.from", "Use the medium Disk")
+
+
 @pytest.mark.parametrize("text", ["*/30 * * * *", "0 3 * * mon-fri", "5,35 1-23/2 1 jan,jul *", "@daily"])
 def test_common_cron_expressions_are_accepted(kubectl: Kubectl, text: str) -> None:
     kubectl.ok("apply", "-f", "-", stdin=schedule(schedule=text))

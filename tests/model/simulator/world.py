@@ -626,7 +626,7 @@ class World:
         ready = [pod for pod in self.store.all("Pod") if not is_terminating(pod)]
         if not len(ready) == status.get("readyMembers") == self.size:
             return f"{len(ready)} pods, {status.get('readyMembers')} ready, of {self.size}"
-        if self.restore.get("phase") not in (None, "Completed", "Failed", "RolledBack"):
+        if self.restore.get("phase") not in (None, "Completed", "Failed", "RolledBack", "Skipped"):
             return f"a restore does not end: {self.restore}"
         if problem := self._member_problem():
             return problem

@@ -22,7 +22,7 @@ from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.continuous.merging import MergeTarget, merge_segments
 from etcd_operator.agent.store.backends import open_store
-from etcd_operator.agent.store.errors import translate_store_errors
+from etcd_operator.agent.store.errors import ObjectNotFoundError, translate_store_errors
 from etcd_operator.agent.store.interface import Readable, SegmentStore
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
 from etcd_operator.agent.store.stream import DamagedError
@@ -82,7 +82,7 @@ async def _download(
             async with contextlib.aclosing(read_stored_snapshot(store, manifest, progress)) as chunks:
                 async for chunk in chunks:
                     await asyncio.to_thread(file.write, chunk)
-    except DamagedError as error:
+    except (DamagedError, ObjectNotFoundError) as error:
         message = f"Backup {manifest.name} is damaged. {error}"
         if target:
             message += f" To start from an earlier one, set from.name, and set from.revision to {target.revision}."

@@ -15,6 +15,7 @@ from pydantic import Field, ValidationError
 from etcd_operator.api.base import ApiModel, Rule, Time
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.source import Source
 from etcd_operator.api.store import BackupLocation
 
@@ -67,7 +68,7 @@ class RestoreRequest(ApiModel):
             return None
 
 
-RestorePhase = Literal["Staging", "Stopping", "Starting", "Completed", "Failed", "RollingBack", "RolledBack"]
+RestorePhase = Literal["Staging", "Stopping", "Starting", "Completed", "Failed", "RollingBack", "RolledBack", "Skipped"]
 #: The value of `RestoreProgress.reason` that distinguishes a failed rollback from a failure of its restore.
 ROLLBACK_FAILED = "RollbackFailed"
 #: The value of `RestoreProgress.reason` for a request that failed or was canceled earlier, and does not run again.
@@ -85,7 +86,7 @@ class RestoreProgress(ApiModel):
     Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members
     are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data.
     Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning
-    or has returned to its previous data.
+    or has returned to its previous data. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).
     """
     reason: ShortText | None = None
     """Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing or RollbackFailed.
@@ -94,6 +95,8 @@ class RestoreProgress(ApiModel):
     """
     backup: ShortText | None = None
     """Name of the stored backup that could not be restored. Set only in the Failed phase."""
+    source: RestoreSource | None = None
+    """The data that spec.bootstrap.from has selected. An EtcdRestore has this in its own status."""
     message: LongText
     """Human-readable description of the current step, anything that blocks it, and any action to take."""
     error: LongText | None = None
@@ -118,12 +121,29 @@ class BootstrapSpec(ApiModel):
             "has no effect without spec.bootstrap.from, and the cluster would start empty. Name the backup",
             field_path=".decryption",
         ),
+        Rule(
+            "!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)"
+            " && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)",
+            "requires spec.bootstrap.from with only store or scheduleRef, which selects the latest data",
+            field_path=".startEmptyIfNoBackup",
+        ),
+        Rule(
+            "!self.startEmptyIfNoBackup || !has(self.from) || !has(self.from.store) || !has(self.from.store.volume)",
+            "requires an object store: a volume without backups may only be a new or wrong one. Remove this field",
+            field_path=".startEmptyIfNoBackup",
+        ),
     )
 
     from_: Annotated[Source | None, Field(alias="from")] = None
     """Source of the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
 
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
+    """
+    start_empty_if_no_backup: bool = False
+    """Whether to start empty if the object store is readable and has no backup or segment, not even a damaged one.
+
+    One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first
+    installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap.
     """
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. After bootstrap, you can remove this field and the Secret."""

@@ -17,6 +17,7 @@ from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
 from etcd_operator.clients.kube.store_pods import StoreRunReader
+from etcd_operator.core.backup.damage import MarkDamaged, mark_damaged, shows_damage
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
 from etcd_operator.core.backup.restorable import accepted_entries, not_found_problem, restore_source_of
 from etcd_operator.core.backup.restore_history import latest_acceptances
@@ -27,6 +28,7 @@ from etcd_operator.core.catalog.selection import Query, schedule_restore_command
 from etcd_operator.core.catalog.selection_pod import selected_source, selection_pod_name, selection_run
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
@@ -101,12 +103,23 @@ async def find_selection_pod(reader: Reader, owner: CustomResource, source: Sour
     return Pod.optional(await reader.get(PODS, owner.metadata.namespace, selection_pod_name(owner)))
 
 
-async def read_identity(kube: Kube, restore: AnyRestore) -> IdentitySecret | None:
-    """Read the Secret in `spec.decryption`, if that field is set. Only the public keys are kept."""
-    if restore.spec.decryption is None:
+async def find_damage_marks(
+    kube: Kube, finder: CustomResource, source: RestoreSource, failure: Failed | None, now: datetime
+) -> tuple[MarkDamaged, ...]:
+    """Return the step that marks the source's EtcdBackup, if the failure to read the source calls for one."""
+    if failure is None or source.location.name is None or not shows_damage(failure, source):
+        return ()
+    raw = await kube.get(ETCDBACKUPS, finder.metadata.namespace, source.location.name)
+    step = mark_damaged(raw, source, failure.message, finder, now) if raw else None
+    return (step,) if step else ()
+
+
+async def read_identity(kube: Kube, namespace: str, decryption: Decryption | None) -> IdentitySecret | None:
+    """Read the Secret with the private keys, if one is named. Only the public keys are kept."""
+    if decryption is None:
         return None
-    name = restore.spec.decryption.identity_ref.name
-    secret = await kube.get(SECRETS, restore.metadata.namespace, name) or {}
+    name = decryption.identity_ref.name
+    secret = await kube.get(SECRETS, namespace, name) or {}
     return IdentitySecret.of(name, parse_identities(map(b64decode, (secret.get("data") or {}).values())))
 
 

@@ -9,6 +9,7 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
 from etcd_operator.clients.kube.restore_source import (
+    find_damage_marks,
     find_schedule_recipients,
     find_selection_pod,
     read_identity,
@@ -17,6 +18,7 @@ from etcd_operator.clients.kube.restore_source import (
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.controllers.keyrestore.resources import build_run, pod_name
 from etcd_operator.controllers.keyrestore.state import Observation, snapshot_name
+from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.views import Pod
 
 
@@ -38,12 +40,14 @@ async def _observe_unfinished(kube: Kube, runs: StoreRunReader, observed: Observ
         return observed
     cluster = EtcdCluster.model_validate(raw)
     source, search = await resolve_restore_source(runs, restore, cluster, observed.at)
-    identity = await read_identity(kube, restore)
+    identity = await read_identity(kube, namespace, restore.spec.decryption)
     observed = replace(observed, cluster=cluster, source=source, search=search, identity=identity)
     url = cluster.status.endpoints.client if cluster.status.endpoints else None
     if status.source and url and status.phase in ("Previewing", "Restoring"):
         run = await runs.observe(build_run(restore, cluster, status.source, url))
-        observed = replace(observed, run=run)
+        failure = run.result if isinstance(run.result, Failed) else None
+        marks = await find_damage_marks(kube, restore, status.source, failure, observed.at)
+        observed = replace(observed, run=run, damage_marks=marks)
     if restore.spec.mode == "Replace" and restore.spec.confirm:
         if snapshot := await kube.get(ETCDBACKUPS, namespace, snapshot_name(restore)):
             return replace(observed, snapshot=EtcdBackup.model_validate(snapshot))

@@ -37,7 +37,7 @@ def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
 def plan_key_restore(observed: Observation) -> KeyRestorePlan:
     """Return the plan for an unfinished restore."""
     plan = next(filter(None, (rule(observed) for rule in _RULES)), None) or _write_keys(observed)
-    return replace(plan, steps=(*cleanup_steps(observed), *plan.steps))
+    return replace(plan, steps=(*observed.damage_marks, *cleanup_steps(observed), *plan.steps))
 
 
 def current_phase(observed: Observation) -> KeyRestorePhase:

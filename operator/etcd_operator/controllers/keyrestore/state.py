@@ -7,6 +7,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.backup.damage import MarkDamaged
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.views import Pod
@@ -22,6 +23,7 @@ class Observation:
         source: The backup, or why it is unavailable. None after the restore has finished.
         search: The search for the latest backup or the replay, until the status has recorded its result.
         run: The pod that previews or writes, in the phases that have one.
+        damage_marks: The step for the source EtcdBackup, if that pod found its data damaged or missing.
         unneeded_pods: The pods of earlier phases.
         snapshot: The safety snapshot.
         schedule_recipients: The public keys that an EtcdBackupSchedule of the cluster encrypts for.
@@ -33,6 +35,7 @@ class Observation:
     source: RestoreSource | Problem | None = None
     search: StoreRun | None = None
     run: StoreRun | None = None
+    damage_marks: tuple[MarkDamaged, ...] = ()
     unneeded_pods: tuple[Pod, ...] = ()
     identity: IdentitySecret | None = None
     snapshot: EtcdBackup | None = None

@@ -4,7 +4,6 @@ The controller requests a restore by writing an annotation on the EtcdCluster, a
 """
 
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
-from etcd_operator.controllers.restore.execute import RestoreExecutor
 from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan.rules import plan_restore
 from etcd_operator.controllers.restore.state import Observation
@@ -13,6 +12,7 @@ from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.steps import MergePatch, Plan
 from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
+from etcd_operator.runtime.executor import Executor
 
 
 class EtcdRestoreController(BaseController[Memory]):
@@ -40,7 +40,7 @@ class EtcdRestoreController(BaseController[Memory]):
         self._set_dependencies(memory, *_dependency_keys(memory.key, observed))
         plan = plan_restore(observed)
         try:
-            await RestoreExecutor.of(self._context, memory, raw).execute(plan.steps)
+            await Executor.of(self._context, memory, raw).execute(plan.steps)
         except RejectedError as rejected:
             if observed.has_ended:
                 raise  # A final status does not change.

@@ -5,10 +5,11 @@ from datetime import datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.restore import EtcdRestore, RestoreSource
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.clients.kube.restore_source import (
+    find_damage_marks,
     find_schedule_recipients,
     find_selection_pod,
     read_identity,
@@ -22,6 +23,7 @@ from etcd_operator.controllers.restore.state import (
     is_marked_finished,
     other_restore_ids,
 )
+from etcd_operator.core.backup.damage import staging_failure
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem
@@ -56,10 +58,12 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
         )
         observed = replace(observed, source=source, search=search)
     if not (observed.request or observed.progress):
-        observed = replace(observed, identity=await read_identity(kube, restore))
+        observed = replace(observed, identity=await read_identity(kube, namespace, restore.spec.decryption))
     if cluster is None:
         return observed
-    observed = replace(observed, damaged_backup=await _find_damaged_backup(kube, observed))
+    if selected := restore.status.source:
+        failure = staging_failure(observed.progress, selected)
+        observed = replace(observed, damage_marks=await find_damage_marks(kube, restore, selected, failure, now))
     if observed.request and not restore.spec.rollback:
         return observed  # From here on, only the EtcdCluster matters.
     # A rollback uses the recorded name. The derived name depends on the cluster ID, which the restore changed.
@@ -73,20 +77,6 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
         snapshot=EtcdBackup.model_validate(snapshot) if snapshot else None,
         blocking_restore=await _find_blocking_restore(kube, observed),
     )
-
-
-async def _find_damaged_backup(kube: Kube, observed: Observation) -> Manifest | None:
-    """Return the source EtcdBackup if this restore found its data damaged but its status is still Completed.
-
-    The digest rules out a different backup that has the same name.
-    """
-    if not observed.damage or not isinstance(observed.source, RestoreSource) or not observed.source.location.name:
-        return None
-    raw = await kube.get(ETCDBACKUPS, observed.restore.metadata.namespace, observed.source.location.name)
-    if raw is None or not observed.source.sha256:
-        return None
-    status = EtcdBackup.model_validate(raw).status
-    return raw if status.phase == "Completed" and status.snapshot_sha256 == observed.source.sha256 else None
 
 
 async def _find_blocking_restore(kube: Kube, observed: Observation) -> str:

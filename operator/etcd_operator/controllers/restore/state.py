@@ -12,11 +12,11 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
+from etcd_operator.core.backup.damage import MarkDamaged
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import FINISHED_REQUEST, Manifest
@@ -44,8 +44,8 @@ class Observation:
     finished_search: Pod | None = None
     #: The safety snapshot, which is a backup of the pre-restore data.
     snapshot: EtcdBackup | None = None
-    #: The source EtcdBackup, if this restore found its data damaged but its status is still Completed.
-    damaged_backup: Manifest | None = None
+    #: The step for the source EtcdBackup, if this restore found its data damaged or missing.
+    damage_marks: tuple[MarkDamaged, ...] = ()
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
     blocking_restore: str = ""
     #: The Secret in `spec.decryption`. It is read only until the restore is requested.
@@ -158,18 +158,6 @@ class Observation:
         if self.cluster is None or not self.cluster.status.bootstrap:
             return False
         return self.progress is None and {self.id, self.id + ABANDONED_SUFFIX}.isdisjoint(self.history)
-
-    @property
-    def damage(self) -> str:
-        """The error message if the restore failed because the stored backup is damaged, otherwise "".
-
-        An unreachable or slow store never fails a restore. The restore waits for it.
-        """
-        progress = self.progress
-        if progress is None or progress.reason != ErrorCode.BACKUP_DAMAGED:
-            return ""
-        is_our_backup = isinstance(self.source, RestoreSource) and progress.backup == self.source.location.stored_name
-        return (progress.error or progress.message) if is_our_backup else ""
 
     @property
     def snapshot_name(self) -> str:

@@ -14,7 +14,8 @@ binding can release it.
 
 A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` is immutable and stays
 in Git, where it would reset the data at every later recreation. A *bootstrap marker* in the operator's namespace
-therefore names the EtcdCluster that had this `spec.bootstrap.from` first. It needs no binding.
+therefore names the EtcdCluster that had this `spec.bootstrap.from` first. It needs no binding. A source that
+selects the latest data has no marker.
 """
 
 import hashlib

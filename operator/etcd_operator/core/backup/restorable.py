@@ -119,11 +119,11 @@ def backup_conditions(
 
 
 def damaged_backup_status(backup: EtcdBackup, cause: str, at: datetime) -> EtcdBackupStatus:
-    """Return a Failed status for a completed backup whose stored data is damaged.
+    """Return a Failed status for a completed backup whose stored data is damaged or missing.
 
     The other status fields are preserved, because a schedule uses them to identify the backup's etcd cluster.
     """
-    message = f"A restore rejected the stored data: {sentences(cause)} The data remains in the store."
+    message = f"A restore rejected the stored data: {sentences(cause)} Nothing was deleted from the store."
     update = {
         "observed_generation": backup.metadata.generation,
         "phase": "Failed",

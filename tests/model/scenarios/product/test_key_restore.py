@@ -198,3 +198,9 @@ def test_wrong_prefix_is_refused(world: Simulation, prefix: str, mode: str, text
     preview(world, prefix=prefix, mode=mode)
     assert outcome(world) == ("Failed", "Refused")
     assert text in world.status(*RESTORE)["message"]
+
+
+def test_damaged_backup_is_marked(world: Simulation) -> None:
+    world.bucket.damage(world.bucket.backups["a-old"].manifest.data_name)
+    preview(world)
+    assert (world.phase(*RESTORE), world.phase("EtcdBackup", "a-old")) == ("Failed", "Failed")

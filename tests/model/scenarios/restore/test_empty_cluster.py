@@ -41,7 +41,10 @@ def is_reported_empty(world: World) -> bool:
 @pytest.mark.parametrize("delay", [0, 3])
 @pytest.mark.parametrize("first", ["restore", "cluster"])
 def test_restore_and_cluster_are_applied_together(world: World, first: str, delay: int) -> None:
-    steps = [lambda: world.store.create(restore_manifest("one", safetySnapshot=True)), lambda: world.apply(spec())]
+    steps: list[Callable[[], object]] = [
+        lambda: world.store.create(restore_manifest("one", safetySnapshot=True)),
+        lambda: world.apply(spec()),
+    ]
     for step in steps if first == "restore" else reversed(steps):
         step()
         run_without_clients(world, delay)

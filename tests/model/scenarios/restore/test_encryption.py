@@ -13,6 +13,7 @@ from model.scenarios.builders_restore import (
     writes_in_backup,
 )
 from model.simulator.world import World
+from support.encryption import KEY_FILE, identity_secret
 
 LOCATION = {"store": {"s3": {"bucket": "b"}}, "name": "old"}
 
@@ -58,6 +59,8 @@ def test_bootstrap_continues_after_the_key_is_corrected(source: dict[str, object
     world = World()
     world.kubernetes.backups.by_name = original.kubernetes.backups.by_name
     world.set_backup_status("old", phase="Completed")
+    for name in ("wrong", "right"):
+        world.store.create(identity_secret(KEY_FILE, name=name))
     world.apply(spec(bootstrap={"from": source, **decryption("wrong")}))
     run_with_faults(world, "crash after", 1, rounds=15)
     assert (world.restore["phase"], world.restore["reason"]) == ("Failed", "DecryptionKeyMissing")

@@ -1,8 +1,14 @@
 """Bootstrapping a new cluster from a backup."""
 
+from collections.abc import Iterator
+
 import pytest
 
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
+from etcd_operator.controllers.cluster.state.observation import InitialData
 from model.scenarios.builders_restore import (
+    FAULTS,
     assert_restore_result,
     cluster_with_backup,
     directories,
@@ -142,3 +148,84 @@ def test_recreated_cluster_warns_only_about_a_different_backup() -> None:
     recreate_cluster(world, bootstrap=from_backup("newer"))
     assert (world.restore["phase"], warnings(world)) == ("Failed", 1)
     world.close()
+
+
+@pytest.fixture
+def new_world() -> Iterator[World]:
+    """A world without a cluster, whose EtcdBackup `old` is from another one."""
+    other = cluster_with_backup()
+    other.close()
+    world = World()
+    backups = world.kubernetes.backups.by_name = other.kubernetes.backups.by_name
+    world.set_backup_status(
+        "old", phase="Completed", revision=backups["old"].revision, keys=len(backups["old"].entries)
+    )
+    yield world
+    world.close()
+
+
+def run(world: World) -> None:
+    for _ in range(20):
+        world.reconcile()
+        world.tick()
+
+
+def test_bootstrap_reports_its_source(new_world: World) -> None:
+    backup = new_world.kubernetes.backups.by_name["old"]
+    new_world.apply(spec(bootstrap={"from": {"backupRef": {"name": "old"}}}))
+    run_with_faults(new_world, "crash after", 1, rounds=30)
+    new_world.settle()
+    source = new_world.restore["source"]
+    assert (source["location"]["name"], source["revision"], source["keys"]) == (
+        "old",
+        backup.revision,
+        len(backup.entries),
+    )
+    assert f"from backup old, at revision {backup.revision}, as of {source['time']}" in new_world.restore["message"]
+    new_world.request_restore("one", "old")
+    new_world.settle()
+    assert "source" not in new_world.restore
+
+
+@pytest.mark.parametrize("fault", ["damaged", "missing"])
+def test_bootstrap_marks_an_unusable_backup(new_world: World, fault: str) -> None:
+    new_world.set_backup_status("old", snapshotSHA256="ab")
+    if fault == "damaged":
+        new_world.kubernetes.backups.broken.add("old")
+    else:
+        del new_world.kubernetes.backups.by_name["old"]
+    new_world.apply(spec(bootstrap={"from": {"backupRef": {"name": "old"}}}))
+    run(new_world)
+    assert (new_world.store.get("EtcdBackup", "old") or {})["status"]["phase"] == "Failed"
+    assert condition(new_world, "Degraded") == ("True", "BackupUnavailable")
+    assert "A restore rejected the stored data" in new_world.restore["error"]
+
+
+@pytest.mark.parametrize("source", [{"backupRef": {"name": "old"}}, from_backup("old")["from"]])
+def test_bootstrap_without_its_key_secret_stages_nothing(new_world: World, source: object) -> None:
+    new_world.apply(spec(bootstrap={"from": source, "decryption": {"identityRef": {"name": "typo"}}}))
+    run(new_world)
+    assert "Secret typo does not exist" in new_world.restore["error"]
+    assert new_world.store.get("Pod", "a-0-restore") is None
+
+
+@pytest.mark.parametrize("nth", [1, 2])
+@pytest.mark.parametrize("fault", FAULTS)
+def test_empty_start_survives_a_fault_at_each_write(
+    new_world: World, monkeypatch: pytest.MonkeyPatch, fault: Fault, nth: int
+) -> None:
+    """This world runs no selection pod, so the test supplies its result."""
+
+    async def observe(_: object, cluster: EtcdCluster, now: object) -> InitialData:
+        return InitialData(empty_store="" if cluster.status.bootstrap else "s3://b/")
+
+    monkeypatch.setattr(RestoreObserver, "observe_initial_data", observe)
+    bootstrap = {"from": {"store": {"s3": {"bucket": "b"}}}, "startEmptyIfNoBackup": True}
+    new_world.apply(spec(bootstrap=bootstrap))
+    run_with_faults(new_world, fault, nth, rounds=30)
+    new_world.settle()
+    assert "s3://b/ had no backup" in new_world.restore["message"]
+    cluster_id = new_world.cluster_id
+    recreate_cluster(new_world, bootstrap=bootstrap)
+    assert (new_world.cluster_id, new_world.restore["phase"]) == (cluster_id, "Skipped")
+    assert condition(new_world, "Degraded")[0] == "False"

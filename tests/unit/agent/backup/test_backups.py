@@ -135,6 +135,14 @@ async def test_damaged_backup_fails_permanently_and_leaves_no_file(
     assert not files(tmp_path)
 
 
+async def test_backup_without_its_data_file_is_damaged(tmp_path: Path) -> None:
+    store, _ = await store_backup(tmp_path / "store")
+    (tmp_path / "store" / data_name("nightly", "uid", encrypted=False)).unlink()
+    with pytest.raises(AgentError, match="does not exist") as failed:
+        await fetch(store, "nightly", tmp_path / "snapshot.db")
+    assert (failed.value.code, failed.value.retryable) == (ErrorCode.BACKUP_DAMAGED, False)
+
+
 @pytest.mark.parametrize(("free", "code"), [(14, EXIT_RETRYABLE), (16, 0)])
 def test_fetch_keeps_free_space_above_eviction_threshold(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: int, code: int

@@ -11,7 +11,7 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Outcome, Plan, RecordBootstrap
 from etcd_operator.controllers.cluster.operations.gates import OperationName
-from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry
+from etcd_operator.controllers.cluster.resources.records import bootstrap_history_entry
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.build import has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps

@@ -2,21 +2,32 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
-from etcd_operator.clients.kube.restore_source import find_selection_pod, resolve_source
+from etcd_operator.clients.kube.restore_source import (
+    find_damage_marks,
+    find_selection_pod,
+    read_identity,
+    resolve_source,
+)
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import stages_of
 from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, LastRestore
 from etcd_operator.controllers.cluster.state.observation import InitialData, Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
+from etcd_operator.core.backup.damage import staging_failure
+from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.restorable import request_for
+from etcd_operator.core.backup.store_access import store_url
+from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.catalog.consent import accepted_at
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
 from etcd_operator.core.helper.progress import TaskProgress
-from etcd_operator.core.problem import Problem
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
+from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.runtime.controller import Context
 
 #: How long one reconcile waits for the hash comparison.
@@ -37,10 +48,24 @@ def bootstrap_backup_name(cluster: EtcdCluster) -> str:
     return source.backup_ref.name
 
 
+def _without_source(cluster: EtcdCluster, run: StoreRun | None, problem: Problem) -> InitialData:
+    """Apply `spec.bootstrap.startEmptyIfNoBackup`. Only a pod that has listed the store can show that it is empty."""
+    is_empty = run is not None and isinstance(run.result, Failed) and run.result.code == ErrorCode.STORE_EMPTY
+    if run is None or not is_empty or not cluster.spec.bootstrap.start_empty_if_no_backup:
+        return InitialData(run=run, problem=problem)
+    if run.task.store.volume:  # The CRD cannot check the store of a schedule.
+        advice = (
+            "spec.bootstrap.startEmptyIfNoBackup does not apply to a volume. To start empty, remove spec.bootstrap."
+        )
+        return InitialData(run=run, problem=replace(problem, message=sentences(problem.message, advice)))
+    return InitialData(run=run, empty_store=store_url(run.task.store))
+
+
 class RestoreObserver:
     """Observes the restores of all clusters."""
 
     def __init__(self, context: Context) -> None:
+        self._kube = context.kube
         self._cache = context.cache
         self._etcd = context.etcd
         self._store_runs = context.store_runs
@@ -55,10 +80,15 @@ class RestoreObserver:
             return InitialData(unneeded_pod=await find_selection_pod(self._cache, cluster, source))
         selected, run = await resolve_source(self._store_runs, cluster, source, decryption, cluster, now)
         if isinstance(selected, Problem):
-            return InitialData(run=run, problem=selected)
+            return _without_source(cluster, run, selected)
+        identity = await read_identity(self._kube, cluster.metadata.namespace, decryption)
+        if problem := identity_problem(selected.location.stored_name, selected.recipients or (), identity):
+            return InitialData(run=run, source=selected, problem=problem)
         accepted = accepted_at(source, run.pod.created_at if run and run.pod else None)
         request = request_for(selected, request=BOOTSTRAP_REQUEST_ID, decryption=decryption, accepted_at=accepted)
-        return InitialData(run=run, request=request)
+        failure = staging_failure(cluster.status.restore, selected)
+        marks = await find_damage_marks(self._kube, cluster, selected, failure, now)
+        return InitialData(run=run, source=selected, request=request, damage_marks=marks)
 
     async def read_staging_progress(self, objects: Objects) -> dict[str, TaskProgress]:
         """Return the progress of the pods that write a new data directory, by pod name."""

@@ -29,7 +29,13 @@ from etcd_operator.controllers.cluster.operations.membership import changes
 from etcd_operator.controllers.cluster.operations.membership.operation import MEMBERSHIP_CHANGE
 from etcd_operator.controllers.cluster.operations.recovery import force_new_cluster
 from etcd_operator.controllers.cluster.operations.recovery.operation import RECOVERY
-from etcd_operator.controllers.cluster.operations.restore import bootstrap_marker, cutover, pod_cleanup, staging
+from etcd_operator.controllers.cluster.operations.restore import (
+    bootstrap_marker,
+    cutover,
+    initial_data,
+    pod_cleanup,
+    staging,
+)
 from etcd_operator.controllers.cluster.operations.restore.operation import RESTORE
 from etcd_operator.controllers.cluster.operations.rollout import restart as rollout
 from etcd_operator.controllers.cluster.operations.rollout import revert
@@ -293,6 +299,8 @@ RULES = (
     Rule(volumes.delete_unprovisioned_claims, Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS),
     Rule(retention.delete_old_data, Trait.DISRUPTIVE, operation=OperationName.CLEANUP),
     Rule(bootstrap.select_initial_data),
+    Rule(initial_data.start_empty, Trait.USES_DATA_RECORDS, blocks={Trait.ANY}, operation=OperationName.BOOTSTRAP),
+    Rule(initial_data.mark_damaged_backup),
     Rule(
         staging.stage_restore,
         Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS | Trait.AFTER_RESUME,

@@ -106,6 +106,8 @@ class AppliedCluster:
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     #: Finished restore requests and former cluster IDs, see `restore_history`.
     restore_history: frozenset[str] = frozenset()
+    #: While the cluster bootstraps empty because its source has no backup: the restore history entry that says so.
+    empty_start: str = ""
     #: Discovered external names and addresses for the server certificate, in addition to the user's extra SANs.
     external_sans: tuple[str, ...] = ()
     #: The user's current `spec.objectMetadata`. It needs no restart.
@@ -132,7 +134,7 @@ class AppliedCluster:
     @property
     def awaits_backup(self) -> bool:
         """Whether the cluster still has to be created from a backup. If so, it must not bootstrap empty."""
-        return not self.bootstrapped and self.spec.bootstrap.from_ is not None
+        return not self.bootstrapped and self.spec.bootstrap.from_ is not None and not self.empty_start
 
     @property
     def is_restoring(self) -> bool:
@@ -350,6 +352,7 @@ def _cluster_record(applied: AppliedCluster) -> ClusterRecord:
         },
         reverted=applied.reverted,
         restart=applied.restart,
+        empty_start=applied.empty_start,
         log_version=applied.log_version,
         log_index=applied.log_index,
         access=applied.access,

@@ -20,16 +20,33 @@ from typing import Annotated, Any, Literal
 from pydantic import AfterValidator, ConfigDict, Field, JsonValue, NonNegativeInt, RootModel, TypeAdapter, with_config
 from pydantic.alias_generators import to_camel
 
+from etcd_operator.api.cluster.restore import BootstrapSpec
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.core.backup.restore_history import request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 from etcd_operator.core.budget import KIB, Budget, check_json
+from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
 
 #: The request ID that represents `spec.bootstrap.from`.
 BOOTSTRAP_REQUEST_ID = "bootstrap"
+
+
+def hash_bootstrap_source(bootstrap: BootstrapSpec) -> str:
+    """Return the hash of the fields that select the initial data."""
+    return digest(bootstrap.model_dump(include={"from_"}, by_alias=True, exclude_none=True, mode="json"))[:10]
+
+
+def bootstrap_history_entry(bootstrap: BootstrapSpec) -> str:
+    """Return the restore history entry for the backup that a cluster was bootstrapped from."""
+    return f"{BOOTSTRAP_REQUEST_ID}.{hash_bootstrap_source(bootstrap)}"
+
+
+def empty_start_entry(bootstrap: BootstrapSpec) -> str:
+    """Return the restore history entry for a cluster that started empty, because its source had no backup."""
+    return bootstrap_history_entry(bootstrap) + ABANDONED_SUFFIX
 
 
 def _validate_timestamp(text: str) -> str:
@@ -299,6 +316,7 @@ class ClusterRecord:
     renderings: dict[str, Rendering] = field(default_factory=dict)
     reverted: RevertedRollout | None = None
     restart: str = ""
+    empty_start: str = ""
     log_version: str = ""
     log_index: NonNegativeInt = 0
     access: AccessRecord | None = None

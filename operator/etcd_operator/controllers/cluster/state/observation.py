@@ -10,6 +10,7 @@ from etcd_operator.api.base import ApiModel
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.tls import CAReservation
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.resources.secrets import Side
 from etcd_operator.controllers.cluster.state.ca import StoredCA
@@ -17,6 +18,7 @@ from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
+from etcd_operator.core.backup.damage import MarkDamaged
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
@@ -199,13 +201,19 @@ class InitialData:
 
     Attributes:
         run: That of the pod that selects the data, if the source needs one.
-        request, problem: The data to restore, or why it is not known yet.
+        source, request: The data to restore.
+        problem: Why it is not known yet, or cannot be restored.
+        empty_store: The URL of the store, if it has no backup and the user then wants an empty cluster. Otherwise "".
+        damage_marks: The step for the source EtcdBackup, if the staging found its data damaged or missing.
         unneeded_pod: The pod, after the cluster has bootstrapped.
     """
 
     run: StoreRun | None = None
+    source: RestoreSource | None = None
     request: RestoreRequest | None = None
     problem: Problem | None = None
+    empty_store: str = ""
+    damage_marks: tuple[MarkDamaged, ...] = ()
     unneeded_pod: Pod | None = None
 
 

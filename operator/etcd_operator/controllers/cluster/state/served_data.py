@@ -48,8 +48,13 @@ def describe_refused_start(observed: Observation, applied: AppliedCluster) -> st
             # Volumes with a former ID are an old copy. Unlike a restore, they would take the revision back.
             lambda served: served.is_ancestor_of(ancestors) and applied.cluster_id not in served.former_cluster_ids,
         )
-    if observed.cluster.spec.bootstrap.from_ is not None:
+    if observed.cluster.spec.bootstrap.from_ is not None and not applied.empty_start:
         return None  # `describe_refused_backup` decides when the backup has been read.
+    return describe_refused_empty_start(observed)
+
+
+def describe_refused_empty_start(observed: Observation) -> str | None:
+    """Return why a new cluster must not start without data, or `None` if it may."""
     return _describe_refusal(observed, "The cluster does not start empty.", lambda served: False)
 
 

@@ -175,7 +175,7 @@ def _agent(state: ClusterState) -> AgentStatus | None:
 
 def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outcome) -> RestoreProgress | None:
     """Return the progress of the restore, with the rejected write or the member pod that blocks it."""
-    if restore is None or restore.phase in ("Completed", "Failed", "RolledBack"):
+    if restore is None or restore.phase in ("Completed", "Failed", "RolledBack", "Skipped"):
         return restore
     if outcome.error is not None:
         return restore.model_copy(update={"message": outcome.error.message, "error": outcome.error.message})

@@ -15,7 +15,7 @@ from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent
-from etcd_operator.controllers.restore.plan.steps import mark_damaged_backup, set_request, submit
+from etcd_operator.controllers.restore.plan.steps import set_request, submit
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -49,9 +49,7 @@ def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
     plan = _plan_end(observed) if observed.has_ended else _apply_rules(observed)
     # The backup is marked first, because a restore is not evaluated again after it reports its failure.
-    return replace(
-        plan, steps=(*mark_damaged_backup(observed), *delete_store_pod(observed.finished_search), *plan.steps)
-    )
+    return replace(plan, steps=(*observed.damage_marks, *delete_store_pod(observed.finished_search), *plan.steps))
 
 
 def _apply_rules(observed: Observation) -> Plan:

@@ -11,10 +11,10 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
     replace_member_without_data,
 )
 from etcd_operator.controllers.cluster.operations.restore.bootstrap_marker import mark_bootstrap_backup
-from etcd_operator.controllers.cluster.operations.restore.request import hash_bootstrap_source, requested_restore
+from etcd_operator.controllers.cluster.operations.restore.request import requested_restore
 from etcd_operator.controllers.cluster.operations.rollout.restart import restart_next_member
 from etcd_operator.controllers.cluster.resources.config_map import config_map
-from etcd_operator.controllers.cluster.resources.records import PendingRestore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore, hash_bootstrap_source
 from etcd_operator.controllers.cluster.state.applied.cluster import RESUME_GRACE_PERIOD
 from etcd_operator.controllers.cluster.state.applied.operator_rollout import is_operator_rollout_started
 from etcd_operator.controllers.cluster.state.applied.upgrade import has_saved_snapshots

@@ -44,7 +44,7 @@ def record_bootstrap(state: ClusterState) -> Plan | None:
     applied, members = state.applied, state.membership
     if applied.bootstrapped or applied.awaits_backup or members.list is None or not members.confirmed:
         return None
-    if state.observed.cluster.spec.bootstrap.from_ is not None:
+    if state.observed.cluster.spec.bootstrap.from_ is not None and not applied.empty_start:
         return None  # The members started empty, but the user has asked for a backup since.
     published = {member.name for member in members.list.members if member.client_urls}
     if published != set(applied.members) or len(members.list.members) != len(applied.members):

@@ -1,7 +1,7 @@
 """Records that `spec.bootstrap.from` was used, so that a recreated EtcdCluster does not use it again."""
 
 from etcd_operator.controllers.cluster.operations.common.steps import CreateMarker, Plan
-from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry, hash_bootstrap_source
+from etcd_operator.controllers.cluster.resources.records import bootstrap_history_entry, hash_bootstrap_source
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.apiserver.served_data import bootstrap_marker, is_other_data_accepted
 
@@ -11,10 +11,14 @@ def mark_bootstrap_backup(state: ClusterState) -> Plan | None:
 
     Without earlier API servers, a restored backup needs none: it gives the data a new etcd cluster ID, and later
     records have only that one. Retained volumes keep the ID, so a backup that they took precedence over needs one.
+
+    A source without a point needs none either. It selects anew for each cluster, and so resets no data.
     """
     observed, applied = state.observed, state.applied
     source, uses = applied.spec.bootstrap, observed.api_server_uses
-    if source.from_ is None or uses.bootstraps is None or hash_bootstrap_source(source) in uses.bootstraps:
+    if source.from_ is None or source.from_.is_latest:
+        return None
+    if uses.bootstraps is None or hash_bootstrap_source(source) in uses.bootstraps:
         return None
     is_skipped = applied.bootstrapped and bootstrap_history_entry(source) not in applied.restore_history
     is_switching = applied.awaits_backup and applied.restore is not None and applied.restore.phase == "Stopping"

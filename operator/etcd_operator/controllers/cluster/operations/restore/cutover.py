@@ -17,7 +17,6 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
 )
 from etcd_operator.controllers.cluster.operations.common.steps import CheckApply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.restore.request import (
-    bootstrap_history_entry,
     consent_problem,
     fence_problem,
     hash_restore_request,
@@ -26,7 +25,12 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
 from etcd_operator.controllers.cluster.operations.restore.volumes import describe_cutover_blocker
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import record_new_cluster_id
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
-from etcd_operator.controllers.cluster.resources.records import LastRestore, MemberRecord, PendingRestore
+from etcd_operator.controllers.cluster.resources.records import (
+    LastRestore,
+    MemberRecord,
+    PendingRestore,
+    bootstrap_history_entry,
+)
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.alarms import has_restored_alarms
 from etcd_operator.controllers.cluster.state.applied.downgrade import has_downgraded_member

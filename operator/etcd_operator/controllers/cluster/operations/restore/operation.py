@@ -18,11 +18,15 @@ def _reports(state: ClusterState) -> Iterator[Report]:
 
 
 def _events(before: EtcdClusterStatus, after: EtcdClusterStatus) -> Iterator[Event]:
-    """Warn once if the cluster runs without the backup that `spec.bootstrap.from` requested."""
+    """Report the outcome of `spec.bootstrap.from` once. It has no EtcdRestore that would."""
     restore, previous = after.restore, before.restore
-    if restore is None or after.bootstrap is None or (restore.id, restore.phase) != (BOOTSTRAP_REQUEST_ID, "Failed"):
+    if restore is None or restore.id != BOOTSTRAP_REQUEST_ID:
         return
-    if previous is None or (previous.id, previous.phase) != (restore.id, restore.phase):
+    if previous and (previous.id, previous.phase) == (restore.id, restore.phase):
+        return
+    if restore.phase == "Completed":
+        yield Event(type="Normal", reason="Restored", message=restore.message)
+    elif restore.phase == "Skipped" or (restore.phase == "Failed" and after.bootstrap):
         yield Event(type="Warning", reason="BackupNotRestored", message=restore.message)
 
 

@@ -3,6 +3,7 @@
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED, RestorePhase, RestoreProgress
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.cluster.operations.common.shutdown import pods_using_member_volumes, shutdown_blocker
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
@@ -11,6 +12,7 @@ from etcd_operator.controllers.cluster.operations.restore.request import (
     consent_problem,
     describe_missing_backup,
     describe_unconfirmed_condition,
+    has_started_empty,
     hash_restore_request,
     is_bootstrap_backup_skipped,
     is_refused_as_abandoned,
@@ -31,9 +33,11 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
+from etcd_operator.controllers.cluster.state.served_data import describe_refused_empty_start
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
 #: How long members may take to stop or start during a cutover before the status reports a problem.
@@ -62,6 +66,9 @@ def restore_refusal_message(state: ClusterState) -> str | None:
 def describe_unexpected_data(state: ClusterState) -> str | None:
     """Return why the data is not that of the requested backup, or `None` if it is or the user has accepted it."""
     applied = state.applied
+    if applied.awaits_backup and (url := state.observed.initial_data.empty_store):
+        refusal = describe_refused_empty_start(state.observed)
+        return sentences(f"{url} has no backup. Check its prefix.", refusal) if refusal else None
     if not applied.bootstrapped:
         return describe_unrelated_backup(state)
     if state.observed.cluster.metadata.annotations.get(ACCEPT_DATA) == applied.cluster_id:
@@ -103,10 +110,60 @@ def _is_within_grace_period(state: ClusterState) -> bool:
 
 def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
     """Return the progress of the requested restore, or else of the last one. Return `None` if there is neither."""
+    progress = _progress_of_request(state)
+    if progress is None:
+        return _progress_of_empty_start(state) if has_started_empty(state) else None
+    return _with_initial_source(state, progress) if progress.id == BOOTSTRAP_REQUEST_ID else progress
+
+
+def _progress_of_empty_start(state: ClusterState) -> RestoreProgress:
+    """The store is observed only until the bootstrap, so its URL remains only in the previous message."""
+    url, previous = state.observed.initial_data.empty_store, state.observed.cluster.status.restore
+    if previous and previous.phase == "Skipped":
+        return previous
+    message = (
+        f"The cluster started empty, because {url or 'the store of spec.bootstrap.from'} had no backup. If you "
+        "expected data, check the store's prefix, and create an EtcdRestore from the right one."
+    )
+    return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Skipped", message)
+
+
+def _with_initial_source(state: ClusterState, progress: RestoreProgress) -> RestoreProgress:
+    """Add what `spec.bootstrap.from` has selected. After the cutover, only the previous status has it."""
+    source, previous = state.observed.initial_data.source, state.observed.cluster.status.restore
+    if is_bootstrap_backup_skipped(state):
+        return progress
+    if state.applied.bootstrapped and previous and previous.source:
+        source = previous.source
+    message = progress.message
+    if source and progress.phase == "Completed":
+        message = sentences(_describe_source(source), message)
+    return progress.model_copy(update={"source": source, "message": message})
+
+
+def _describe_source(source: RestoreSource) -> str:
+    facts = (
+        f"The cluster was created from backup {source.location.stored_name}",
+        f"at revision {source.revision}" if source.revision else "",
+        f"as of {timestamp(source.time)}" if source.time else "",
+        f"with {source.keys} keys" if source.keys is not None else "",
+    )
+    return ", ".join(filter(None, facts))
+
+
+def _progress_without_backup(state: ClusterState) -> RestoreProgress:
+    """The phase is not Failed, because the user can still correct the source or the store."""
+    problem = state.observed.initial_data.problem
+    error = problem.message if problem and not problem.transient else describe_unexpected_data(state)
+    progress = _build_progress(state, BOOTSTRAP_REQUEST_ID, "Staging", describe_missing_backup(state))
+    return progress.model_copy(update={"error": error})
+
+
+def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
     applied, request = state.applied, requested_restore(state)
     restored = applied.restored
     if request is None and applied.awaits_backup:
-        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Staging", describe_missing_backup(state))
+        return _progress_without_backup(state)
     if request is None and is_bootstrap_backup_skipped(state):
         return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
     if request is None:

@@ -5,10 +5,15 @@ import json
 
 from pydantic import ValidationError
 
-from etcd_operator.api.cluster.restore import BootstrapSpec, RestoreRequest
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.cluster.operations.common.revisions import has_had_writes, is_confirmed_empty
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, PendingRestore
+from etcd_operator.controllers.cluster.resources.records import (
+    BOOTSTRAP_REQUEST_ID,
+    PendingRestore,
+    bootstrap_history_entry,
+    empty_start_entry,
+)
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -25,7 +30,7 @@ def requested_restore(state: ClusterState) -> RestoreRequest | None:
     applied, observed = state.applied, state.observed
     if applied.awaits_backup:
         source = applied.spec.bootstrap.from_
-        if source is None or source.location is None:
+        if source is None or source.location is None or observed.initial_data.problem:
             return observed.initial_data.request
         decryption = applied.spec.bootstrap.decryption
         return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
@@ -79,14 +84,10 @@ def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
     return not request.rollback and request.id + ABANDONED_SUFFIX in state.applied.restore_history
 
 
-def bootstrap_history_entry(bootstrap: BootstrapSpec) -> str:
-    """Return the restore history entry for the backup that a cluster was bootstrapped from."""
-    return f"{BOOTSTRAP_REQUEST_ID}.{hash_bootstrap_source(bootstrap)}"
-
-
-def hash_bootstrap_source(bootstrap: BootstrapSpec) -> str:
-    """Return the hash of the fields that select the initial data."""
-    return hash_restore_request(bootstrap.model_copy(update={"decryption": None}))
+def has_started_empty(state: ClusterState) -> bool:
+    """Whether the members start or have started empty, because the present `spec.bootstrap.from` had no backup."""
+    applied = state.applied
+    return bool(applied.empty_start) or empty_start_entry(applied.spec.bootstrap) in applied.restore_history
 
 
 def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
@@ -99,16 +100,16 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
     source = applied.spec.bootstrap.from_
     if source is None or not applied.bootstrapped or applied.restored is not None:
         return False
-    if bootstrap_history_entry(applied.spec.bootstrap) in applied.restore_history:
+    if bootstrap_history_entry(applied.spec.bootstrap) in applied.restore_history or has_started_empty(state):
         return False
     reported = status.restore
     is_reported = reported is not None and reported.id == BOOTSTRAP_REQUEST_ID and reported.phase == "Failed"
     return is_reported or status.bootstrap is None
 
 
-def hash_restore_request(model: RestoreRequest | BootstrapSpec) -> str:
-    """Return the hash of an input of a restore. The restore starts over when the hash changes."""
-    fields = model.model_dump(by_alias=True, exclude_none=True, mode="json")
+def hash_restore_request(request: RestoreRequest) -> str:
+    """Return the hash of a request. The restore starts over when the hash changes."""
+    fields = request.model_dump(by_alias=True, exclude_none=True, mode="json")
     return hashlib.sha256(json.dumps(fields, sort_keys=True).encode()).hexdigest()[:10]
 
 

@@ -157,6 +157,8 @@ class InitialBackup(Backup):
         now = self.state.observed.at
         if restore.incompatible or now - datetime.fromisoformat(restore.since) < STAGING_BACKOFF.maximum:
             return Plan(waiting=restore.problem)
+        if selection := self.state.observed.initial_data.run:
+            return Plan(steps=selection.cleanup_steps())  # The store may have another backup by now.
         retry = replace(restore, phase="Staging", since=timestamp(now), problem="", error_code="")
         return record_restore(self.state.applied, retry, f"Retrying the failed restore. {restore.problem}")
 

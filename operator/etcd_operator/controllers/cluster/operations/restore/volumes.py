@@ -5,14 +5,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod
-from etcd_operator.controllers.cluster.operations.restore.request import hash_bootstrap_source
 from etcd_operator.controllers.cluster.operations.restore.rollback import diagnose_rollback_pod
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import (
     FETCH_CONTAINER,
     FINISH_CONTAINER,
     is_replaying,
 )
-from etcd_operator.controllers.cluster.resources.records import PendingRestore
+from etcd_operator.controllers.cluster.resources.records import PendingRestore, hash_bootstrap_source
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup

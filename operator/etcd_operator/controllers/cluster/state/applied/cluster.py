@@ -10,7 +10,7 @@ from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
-from etcd_operator.controllers.cluster.resources.records import Hibernation
+from etcd_operator.controllers.cluster.resources.records import Hibernation, empty_start_entry
 from etcd_operator.controllers.cluster.state.applied.access import compaction_problems, initial_access_record
 from etcd_operator.controllers.cluster.state.applied.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
 from etcd_operator.controllers.cluster.state.applied.downgrade import (
@@ -118,12 +118,26 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
     )
     if not template_hash:
         base = with_initial_hash(base)
+    if cluster_record and cluster_record.empty_start:
+        base = _with_empty_start(base, cluster_record.empty_start)
     if not evidence.cluster_id:
         return base
     member_records = compute_member_records(observed, base, records)
     applied = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
     applied = _with_rollout_target(observed, with_downgraded_log_version(observed, applied))
     return replace(applied, stateful_set_hash=_stateful_set_hash(observed, applied))
+
+
+def _with_empty_start(applied: AppliedCluster, entry: str) -> AppliedCluster:
+    """Apply the decision to start empty. It lapses if the user changes `spec.bootstrap` before the bootstrap.
+
+    Afterward it is in the restore history, which stays with the volumes.
+    """
+    if applied.bootstrapped:
+        return replace(applied, restore_history=applied.restore_history | {entry})
+    bootstrap = applied.spec.bootstrap
+    is_wanted = bootstrap.start_empty_if_no_backup and entry == empty_start_entry(bootstrap)
+    return replace(applied, empty_start=entry if is_wanted else "")
 
 
 def _initial_hibernation(observed: Observation) -> Hibernation | None:

@@ -10,12 +10,12 @@ from etcd_operator.controllers.cluster.operations.common.revisions import highes
 from etcd_operator.controllers.cluster.operations.common.steps import Delete
 from etcd_operator.controllers.cluster.operations.restore.cutover import confirm_restore, cut_over_to_restored_data
 from etcd_operator.controllers.cluster.operations.restore.pod_cleanup import clean_up_staging_pods
-from etcd_operator.controllers.cluster.operations.restore.request import bootstrap_history_entry, requested_restore
+from etcd_operator.controllers.cluster.operations.restore.request import requested_restore
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
 from etcd_operator.controllers.cluster.operations.restore.sources import source_of
 from etcd_operator.controllers.cluster.operations.restore.staging import stage_restore
 from etcd_operator.controllers.cluster.operations.restore.volumes import StagingVolume
-from etcd_operator.controllers.cluster.resources.records import Recovery
+from etcd_operator.controllers.cluster.resources.records import Recovery, bootstrap_history_entry
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.core.backup.restore_history import (

@@ -1,0 +1,26 @@
+"""Handles a `spec.bootstrap.from` whose store has no backup, or whose backup turns out to be unusable."""
+
+from dataclasses import replace
+
+from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
+from etcd_operator.controllers.cluster.operations.common.steps import Plan
+from etcd_operator.controllers.cluster.resources.records import empty_start_entry
+from etcd_operator.controllers.cluster.state.applied.cluster import applied_for_new_bootstrap
+from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.served_data import describe_refused_empty_start
+
+
+def start_empty(state: ClusterState) -> Plan | None:
+    """Begin an ordinary bootstrap, for `spec.bootstrap.startEmptyIfNoBackup`. One write records both."""
+    observed, url = state.observed, state.observed.initial_data.empty_store
+    if not url or not state.applied.awaits_backup or describe_refused_empty_start(observed):
+        return None
+    applied = replace(
+        applied_for_new_bootstrap(observed), empty_start=empty_start_entry(observed.cluster.spec.bootstrap)
+    )
+    return record_applied_state(applied, f"Starting empty, because {url} has no backup.")
+
+
+def mark_damaged_backup(state: ClusterState) -> Plan | None:
+    """Mark the EtcdBackup whose data could not be staged."""
+    return Plan.if_any(state.observed.initial_data.damage_marks)

@@ -1,0 +1,54 @@
+"""Marks an EtcdBackup whose stored data a restore, a key restore or a new cluster has found damaged or missing."""
+
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.restore import RestoreProgress
+from etcd_operator.api.resource import CustomResource
+from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.backup.restorable import damaged_backup_status
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
+from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import sentences
+from etcd_operator.core.steps import Step, describe_object
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MarkDamaged(Step):
+    """Mark an EtcdBackup as damaged, so that schedules do not count it as good and restores do not use it."""
+
+    backup: Manifest = field(repr=False)
+    status: Manifest
+
+    def action(self) -> str:
+        return f"update the status of {describe_object(self.backup)}"
+
+
+def staging_failure(progress: RestoreProgress | None, source: RestoreSource) -> Failed | None:
+    """Return the error with which an EtcdCluster has failed to stage this source, if it has."""
+    if progress is None or progress.reason is None or progress.backup != source.location.stored_name:
+        return None
+    return Failed(progress.reason, progress.error or progress.message, retryable=False)
+
+
+def shows_damage(failure: Failed, source: RestoreSource) -> bool:
+    """Whether the failure proves that the source's stored backup is unusable. An unreachable store proves nothing.
+
+    A backup whose digest was never known may be missing only because it had not completed yet.
+    """
+    is_lost = failure.code == ErrorCode.BACKUP_NOT_FOUND and source.sha256 is not None
+    return not failure.retryable and (is_lost or failure.code == ErrorCode.BACKUP_DAMAGED)
+
+
+def mark_damaged(
+    raw: Manifest, source: RestoreSource, cause: str, finder: CustomResource, now: datetime
+) -> MarkDamaged | None:
+    """Return the step for the EtcdBackup that has the source's name, unless it is marked or is another backup."""
+    backup = EtcdBackup.model_validate(raw)
+    is_same = backup.spec.store == source.location.store and source.sha256 in (None, backup.status.snapshot_sha256)
+    if backup.status.phase != "Completed" or not is_same:
+        return None
+    reason = f"{finder.kind} {finder.metadata.name} rejected this backup: {sentences(cause)}"
+    return MarkDamaged(backup=raw, status=as_json(damaged_backup_status(backup, cause, now)), reason=reason)
