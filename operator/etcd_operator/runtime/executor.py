@@ -15,8 +15,6 @@ import structlog
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, LeadershipLost, NotFound
 from etcd_operator.clients.kube.resources import BY_KIND, LIMITRANGES
-from etcd_operator.core.backup.damage import MarkDamaged
-from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.pod import with_pull_secrets
@@ -140,10 +138,6 @@ class Executor:
                 await self._set_status(step)
             case Delete():
                 await self._delete(step)
-            case MarkDamaged():
-                with suppress(NotFound):
-                    await self.kube.apply_status(status_manifest(step.backup, step.status))
-                self.context.events.emit(step.backup, "Warning", BackupReason.DAMAGED, step.reason)
             case _:
                 raise TypeError(f"{type(self).__name__} cannot send {type(step).__name__}")
 

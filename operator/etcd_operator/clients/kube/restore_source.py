@@ -17,7 +17,7 @@ from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
 from etcd_operator.clients.kube.store_pods import StoreRunReader
-from etcd_operator.core.backup.damage import MarkDamaged, mark_damaged, shows_damage
+from etcd_operator.core.backup.damage import mark_damaged, shows_damage
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
 from etcd_operator.core.backup.restorable import accepted_entries, not_found_problem, restore_source_of
 from etcd_operator.core.backup.restore_history import latest_acceptances
@@ -32,6 +32,7 @@ from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.steps import SetStatus
 
 #: The data that a source means or why that is unknown, and the run of the pod that selects it, if it needs one.
 Resolution = tuple[RestoreSource | Problem, StoreRun | None]
@@ -105,12 +106,12 @@ async def find_selection_pod(reader: Reader, owner: CustomResource, source: Sour
 
 async def find_damage_marks(
     kube: Kube, finder: CustomResource, source: RestoreSource, failure: Failed | None, now: datetime
-) -> tuple[MarkDamaged, ...]:
+) -> tuple[SetStatus, ...]:
     """Return the step that marks the source's EtcdBackup, if the failure to read the source calls for one."""
     if failure is None or source.location.name is None or not shows_damage(failure, source):
         return ()
     raw = await kube.get(ETCDBACKUPS, finder.metadata.namespace, source.location.name)
-    step = mark_damaged(raw, source, failure.message, finder, now) if raw else None
+    step = mark_damaged(raw, source, failure, finder, now) if raw else None
     return (step,) if step else ()
 
 

@@ -7,12 +7,11 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
 from etcd_operator.api.restore import RestoreSource
-from etcd_operator.core.backup.damage import MarkDamaged
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
-from etcd_operator.core.steps import Plan
+from etcd_operator.core.steps import Plan, SetStatus
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -35,7 +34,7 @@ class Observation:
     source: RestoreSource | Problem | None = None
     search: StoreRun | None = None
     run: StoreRun | None = None
-    damage_marks: tuple[MarkDamaged, ...] = ()
+    damage_marks: tuple[SetStatus, ...] = ()
     unneeded_pods: tuple[Pod, ...] = ()
     identity: IdentitySecret | None = None
     snapshot: EtcdBackup | None = None

@@ -12,7 +12,6 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
-from etcd_operator.core.backup.damage import MarkDamaged
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
@@ -22,6 +21,7 @@ from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import FINISHED_REQUEST, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.steps import SetStatus
 
 #: After this time in the phase Staging or RollingBack, the status says where to look for a delay.
 SLOW_STAGING_THRESHOLD = timedelta(minutes=10)
@@ -45,7 +45,7 @@ class Observation:
     #: The safety snapshot, which is a backup of the pre-restore data.
     snapshot: EtcdBackup | None = None
     #: The step for the source EtcdBackup, if this restore found its data damaged or missing.
-    damage_marks: tuple[MarkDamaged, ...] = ()
+    damage_marks: tuple[SetStatus, ...] = ()
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
     blocking_restore: str = ""
     #: The Secret in `spec.decryption`. It is read only until the restore is requested.

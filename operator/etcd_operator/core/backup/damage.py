@@ -1,29 +1,19 @@
 """Marks an EtcdBackup whose stored data a restore, a key restore or a new cluster has found damaged or missing."""
 
-from dataclasses import dataclass, field
 from datetime import datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.backup.missing import set_presence
+from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import damaged_backup_status
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
-from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.kube.conditions import Event, as_json
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import sentences
-from etcd_operator.core.steps import Step, describe_object
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MarkDamaged(Step):
-    """Mark an EtcdBackup as damaged, so that schedules do not count it as good and restores do not use it."""
-
-    backup: Manifest = field(repr=False)
-    status: Manifest
-
-    def action(self) -> str:
-        return f"update the status of {describe_object(self.backup)}"
+from etcd_operator.core.steps import SetStatus
 
 
 def staging_failure(progress: RestoreProgress | None, source: RestoreSource) -> Failed | None:
@@ -43,12 +33,16 @@ def shows_damage(failure: Failed, source: RestoreSource) -> bool:
 
 
 def mark_damaged(
-    raw: Manifest, source: RestoreSource, cause: str, finder: CustomResource, now: datetime
-) -> MarkDamaged | None:
+    raw: Manifest, source: RestoreSource, failure: Failed, finder: CustomResource, now: datetime
+) -> SetStatus | None:
     """Return the step for the EtcdBackup that has the source's name, unless it is marked or is another backup."""
     backup = EtcdBackup.model_validate(raw)
     is_same = backup.spec.store == source.location.store and source.sha256 in (None, backup.status.snapshot_sha256)
     if backup.status.phase != "Completed" or not is_same:
         return None
-    reason = f"{finder.kind} {finder.metadata.name} rejected this backup: {sentences(cause)}"
-    return MarkDamaged(backup=raw, status=as_json(damaged_backup_status(backup, cause, now)), reason=reason)
+    if failure.code == ErrorCode.BACKUP_NOT_FOUND:
+        return set_presence(raw, is_present=False, at=now)
+    reason = f"{finder.kind} {finder.metadata.name} rejected this backup: {sentences(failure.message)}"
+    status = as_json(damaged_backup_status(backup, failure.message, now))
+    event = Event(type="Warning", reason=BackupReason.DAMAGED, message=reason)
+    return SetStatus(manifest=raw, status=status, own_event=event, reason=reason)

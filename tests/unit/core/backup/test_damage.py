@@ -38,5 +38,12 @@ def test_only_a_permanent_failure_of_a_complete_backup_shows_damage() -> None:
 )
 def test_another_backup_with_the_name_is_not_marked(other: dict[str, Any]) -> None:
     restore = EtcdRestore.model_validate(manifest())
-    assert mark_damaged(BACKUP, KNOWN, "", restore, NOW)
-    assert not mark_damaged(merged(BACKUP, other), KNOWN, "", restore, NOW)
+    assert mark_damaged(BACKUP, KNOWN, Failed("BackupDamaged", ""), restore, NOW)
+    assert not mark_damaged(merged(BACKUP, other), KNOWN, Failed("BackupDamaged", ""), restore, NOW)
+
+
+@pytest.mark.parametrize(("code", "reason"), [("BackupDamaged", "Damaged"), ("BackupNotFound", "Missing")])
+def test_only_a_missing_backup_can_return(code: str, reason: str) -> None:
+    step = mark_damaged(BACKUP, KNOWN, Failed(code, ""), EtcdRestore.model_validate(manifest()), NOW)
+    assert step is not None
+    assert (step.status["phase"], step.status["conditions"][0]["reason"]) == ("Failed", reason)

@@ -18,7 +18,6 @@ from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
-from etcd_operator.core.backup.damage import MarkDamaged
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
@@ -30,6 +29,7 @@ from etcd_operator.core.kube.views import Claim, KubeObject, Pod, Secret, Worklo
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.rejections import Rejections, Write
+from etcd_operator.core.steps import SetStatus
 
 ObjectsByName = Mapping[str, KubeObject]
 
@@ -213,7 +213,7 @@ class InitialData:
     request: RestoreRequest | None = None
     problem: Problem | None = None
     empty_store: str = ""
-    damage_marks: tuple[MarkDamaged, ...] = ()
+    damage_marks: tuple[SetStatus, ...] = ()
     unneeded_pod: Pod | None = None
 
 
