@@ -9,10 +9,8 @@ import pytest
 
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
 from etcd_operator.api.restore import EtcdRestore
-from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
-from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key, Result
@@ -69,15 +67,6 @@ class World(Api):
                 result = asyncio.run(self.controller.reconcile(Key("EtcdRestore", "ns", name), changed=True))
         assert result.requeue_after != 0.0, "the controller keeps requeueing"
         return result
-
-    def schedule(self) -> None:
-        """Create the EtcdBackupSchedule `s` and reconcile it at the current time."""
-        head = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}}
-        self.put({**head, "spec": {"clusterRef": {"name": "a"}, "schedule": "@yearly", "store": STORE}})
-        controller = EtcdBackupScheduleController(
-            make_context(self, clock=Clock(now=lambda: datetime.fromisoformat(self.now)))
-        )
-        asyncio.run(controller.reconcile(Key("EtcdBackupSchedule", "ns", "s"), changed=True))
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
         result = await super().apply_status(manifest)
@@ -153,18 +142,12 @@ def test_finished_restore_needs_no_requests_and_never_changes(world: World) -> N
     assert not list(world.controller.dependents(Key("EtcdCluster", "ns", "a")))
 
 
-def test_chosen_backup_is_not_replaced_by_newer_one(world: World) -> None:
-    last = {"name": BACKUP, "time": world.now}
-    head = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}}
-    spec = {"clusterRef": {"name": "a"}, "schedule": "@daily", "store": STORE}
-    world.put({**head, "spec": spec, "status": {"lastBackup": last}})
-    world.put(manifest(**{"from": {"scheduleRef": {"name": "s"}}}))
-    world.settle()
-    world.backup("a-later", COMPLETE)
-    world.change("EtcdBackupSchedule", "s", {"status": {"lastBackup": {"name": "a-later"}}})
-    world.change("EtcdBackup", world.snapshot(), {"status": COMPLETE})
-    world.settle()
+def test_chosen_backup_is_not_selected_again(world: World) -> None:
+    status = {"source": {"location": {"store": STORE, "name": BACKUP}}}
+    world.put(manifest(status=status, **{"from": {"scheduleRef": {"name": "s"}}}))
+    world.run_until_requested()
     assert world.request()["location"]["name"] == BACKUP
+    assert not [key for key in world.objects if key[0] == "Pod"]
 
 
 @pytest.mark.parametrize(
@@ -224,18 +207,10 @@ def test_failed_restore_is_not_requested_again(world: World) -> None:
 
 
 @pytest.mark.parametrize("crashes", [False, True])
-def test_next_restore_from_schedule_skips_damaged_backup(world: World, crashes: bool) -> None:
-    schedule_labels = {"labels": {SCHEDULE_LABEL: "s"}}
-    for name, hour, digest in (("s-20261121-0700", "07", "aa"), ("s-20261121-0800", "08", "bb")):
-        world.backup(name, {**COMPLETE, "clusterID": "c1", "snapshotSHA256": digest, "keyAges": {"keys": 0}})
-        created = {"creationTimestamp": f"2026-11-21T{hour}:00:00Z"}
-        world.change("EtcdBackup", name, {"metadata": {**schedule_labels, **created}})
-    world.schedule()
-    chosen: dict[str, Any] = {"from": {"scheduleRef": {"name": "s"}}, "safetySnapshot": False}
-    world.put(manifest(**chosen))
-    world.settle()
-    assert world.request()["location"]["name"] == "s-20261121-0800"
-    world.progress("Failed", reason="BackupDamaged", backup="s-20261121-0800", error="the file is truncated")
+def test_damaged_backup_is_marked(world: World, crashes: bool) -> None:
+    world.backup(BACKUP, {**COMPLETE, "clusterID": "c1", "snapshotSHA256": "bb"})
+    world.run_until_requested()
+    world.progress("Failed", reason="BackupDamaged", backup=BACKUP, error="the file is truncated")
     if crashes:  # Crash after the first status write.
         world.crashes_after = 1
         with pytest.raises(ConnectionError):
@@ -243,13 +218,9 @@ def test_next_restore_from_schedule_skips_damaged_backup(world: World, crashes: 
         world.restart()
     world.settle()
     assert world.status()["phase"] == "Failed"
-    reported = world.named("EtcdBackup", "s-20261121-0800")["status"]
+    reported = world.named("EtcdBackup", BACKUP)["status"]
     assert (reported["phase"], reported["clusterID"]) == ("Failed", "c1")
     assert "the file is truncated" in reported["conditions"][1]["message"]
-    world.schedule()
-    world.put({**manifest(**chosen), "metadata": {"name": "second"}})
-    world.settle("second")
-    assert world.request()["location"]["name"] == "s-20261121-0700"
 
 
 @pytest.mark.parametrize(

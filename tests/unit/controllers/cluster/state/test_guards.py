@@ -23,7 +23,12 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.deletion import has_never_served, is_accepted
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.fleet import ROLLOUT_TIMEOUT, FleetEntry, decide_turn, next_clusters
-from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses, NodeAvailability
+from etcd_operator.controllers.cluster.state.observation import (
+    ApiServerUse,
+    ApiServerUses,
+    InitialData,
+    NodeAvailability,
+)
 from etcd_operator.controllers.cluster.state.ownership import derived_names
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.cluster import find_cluster_record, volume_records
@@ -284,7 +289,7 @@ def test_cluster_does_not_start_from_the_backup(change: Change) -> None:
         STAGED
         + downloaded(cluster_id="abc")
         + given.FROM_BACKUP
-        + given.observed(backup=request)
+        + given.observed(initial_data=InitialData(request=request))
         + given.NOT_BOOTSTRAPPED
     )
     for member in NAMES.members(3):

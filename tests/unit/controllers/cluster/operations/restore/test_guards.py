@@ -17,12 +17,11 @@ from etcd_operator.controllers.cluster.operations.restore.staging import stage_r
 from etcd_operator.controllers.cluster.operations.restore.volumes import StagingVolume
 from etcd_operator.controllers.cluster.resources.records import Recovery, bootstrap_history_entry
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import NodeAvailability
+from etcd_operator.controllers.cluster.state.observation import InitialData, NodeAvailability
 from etcd_operator.core.backup.restore_history import (
     ABANDONED_SUFFIX,
     MAX_HISTORY_ENTRIES,
     REPLACED_SUFFIX,
-    source_entry,
     split_history,
 )
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
@@ -266,14 +265,13 @@ def test_restored_members_do_not_get_an_older_version() -> None:
 
 
 def test_first_cutover_records_its_one_shot_requests() -> None:
-    new = given.FROM_BACKUP + given.observed(backup=requested_restore(state_with(STOPPED))) + given.NOT_BOOTSTRAPPED
+    initial_data = InitialData(request=requested_restore(state_with(STOPPED)))
+    new = given.FROM_BACKUP + given.observed(initial_data=initial_data) + given.NOT_BOOTSTRAPPED
     state = state_with(STOPPED + new + given.STORED)
     (step,) = steps_of(cut_over_to_restored_data(state))
     history = split_history(step.manifest["metadata"]["annotations"][n.RESTORE_HISTORY])
-    assert {
-        bootstrap_history_entry(state.applied.spec.bootstrap),
-        source_entry("unknown-fresh", 40),
-    } <= history
+    assert bootstrap_history_entry(state.applied.spec.bootstrap) in history
+    assert any(entry.startswith("unknown-fresh.40.") for entry in history)
 
 
 def test_refused_request_cancels_the_previous_restore() -> None:

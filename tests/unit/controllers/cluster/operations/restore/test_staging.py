@@ -24,7 +24,13 @@ from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.observation import NodeAvailability, Observation, Placement, RestoredKeys
+from etcd_operator.controllers.cluster.state.observation import (
+    InitialData,
+    NodeAvailability,
+    Observation,
+    Placement,
+    RestoredKeys,
+)
 from etcd_operator.controllers.cluster.state.records.volumes import volume_annotations
 from etcd_operator.core.backup.restorable import not_found_problem
 from etcd_operator.core.backup.revision_bump import revision_bump
@@ -571,7 +577,7 @@ def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
 
 def test_missing_backup_is_reported_and_blocks_bootstrap() -> None:
     observed = with_spec(observation(recorded=False), bootstrap={"from": {"backupRef": {"name": "none"}}})
-    observed = replace(observed, backup_problem=not_found_problem("EtcdBackup", "none"))
+    observed = replace(observed, initial_data=InitialData(problem=not_found_problem("EtcdBackup", "none")))
     observed = with_object(observed, "config_maps", live(plan_for(observed).steps[0].manifest))  # type: ignore[attr-defined]
     assert plan_for(observed).steps == ()
     assert "EtcdBackup none does not exist" in plan_for(observed).waiting
