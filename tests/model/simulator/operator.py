@@ -254,7 +254,8 @@ class Operator:
         self.clock_offset = timedelta()
         #: The controllers of these kinds raise an exception whenever they read another kind from the API server.
         self.buggy_kinds: set[str] = set()
-        self._id_count = 0
+        #: The last random ID, as a number.
+        self.last_id = 0
         self._observed_version = -1
         # A sweep forks the process. Unlike the default selector, this one has no state in the kernel.
         self._loop = asyncio.SelectorEventLoop(selectors.PollSelector())
@@ -358,8 +359,8 @@ class Operator:
         self.events.append(f"{type_} {reason}: {message}")
 
     def _next_id(self) -> str:
-        self._id_count += 1
-        return f"{self._id_count:010d}"
+        self.last_id += 1
+        return f"{self.last_id:010d}"
 
     async def _fetch_progress(self, address: str) -> ProgressReport | NoProgress:
         return self.backup_progress(address)

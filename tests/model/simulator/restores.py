@@ -58,6 +58,8 @@ class Backups:
     broken: set[str] = field(default_factory=set)
     #: Data directories that a staging pod's etcd cannot open.
     unreadable_data: list[Data] = field(default_factory=list)
+    #: By the ID of each restored etcd cluster, the data that it started with.
+    sources: dict[int, Backup] = field(default_factory=dict)
     #: Runs the container that downloads a backup with a digest, and returns the result. It can raise `AgentError`.
     download: Callable[[Manifest], Backup] | None = None
 
@@ -133,12 +135,14 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         puts = live_puts(source.log[: source.commit])
         applied = source.applied
         backup = Backup(puts, source.revision, applied.auth_enabled, applied.users, alarms=applied.alarms)
+        backup.cluster_id = hex_id(source.cluster_id)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".staging")
     assert all(item.data is not volume.directories.get(path) for item in etcd.processes.values()), (
         "the data directory is in use"
     )
     volume.directories[path] = _restore_directory(flags, backup, etcd)
     volume.directories[path].compacted = "--mark-compacted" in commands["restore"]
+    backups.sources[volume.directories[path].cluster_id] = backup
     _finish_pod(pod, "Succeeded", 0, agent_result(result), clock())
     fences = [hex_id(alarm.member_id) for alarm in backup.alarms if is_fence(alarm)]
     finished = {"terminated": {"exitCode": 0, "message": json.dumps(agent_result({"fences": fences}))}}

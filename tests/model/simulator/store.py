@@ -35,8 +35,9 @@ LIST_KEYS: Mapping[str, tuple[str, ...]] = {
 class Store:
     """All objects by kind and name. `version` increases with every change."""
 
-    def __init__(self, clock: Callable[[], datetime]) -> None:
+    def __init__(self, clock: Callable[[], datetime], first_uid: int = 0) -> None:
         self._clock = clock
+        self._first_uid = first_uid
         self._objects: dict[tuple[str, str], Manifest] = {}
         self._applied: dict[str, Manifest] = {}
         #: Objects of other applications as they were created. Only `get` finds them: no simulated controller runs them.
@@ -89,7 +90,7 @@ class Store:
             _validate_secret(stored, stored)
         self._uids += 1
         stored["metadata"] |= {
-            "uid": f"uid-{self._uids}",
+            "uid": f"uid-{self._first_uid + self._uids}",
             "creationTimestamp": timestamp(self._clock()),
             "generation": 1,
         }

@@ -1,7 +1,7 @@
 """A simulated object store, which the real agent code writes to and deletes from."""
 
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Literal
@@ -9,6 +9,7 @@ from typing import Literal
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.continuous.segments import Segment, Span
 from model.simulator.restores import Backup, Backups
 
 StoreState = Literal["up", "read-only", "unreachable"]
@@ -38,12 +39,28 @@ class ObjectStore:
         self._written_at: dict[str, datetime] = {}
         #: The content of every snapshot that was taken, by its SHA-256.
         self._snapshots: dict[str, Backup] = {}
+        #: The create revision by `put` entry. A restored key keeps the one from the snapshot that first had it.
+        self.create_revisions: dict[str, int] = {}
+        #: The objects that were ever lost or damaged.
+        self._harmed: set[str] = set()
         self._is_read_only = False
         #: The complete backups by name, and all that were ever complete.
         self.backups: dict[str, StoredBackup] = {}
         self.history: list[StoredBackup] = []
         #: Called just before a complete backup is deleted.
         self.on_delete: Callable[[StoredBackup], None] = lambda backup: None
+
+    def share_objects_of(self, other: "ObjectStore") -> None:
+        """Become another client of that bucket, with its own clock, faults and `on_delete`."""
+        self._objects, self._written_at, self._locks = other._objects, other._written_at, other._locks
+        self._snapshots, self.create_revisions = other._snapshots, other.create_revisions
+        self.backups, self.history, self._harmed = other.backups, other.history, other._harmed
+        self._staged.by_name = other._staged.by_name
+
+    @property
+    def has_lost_objects(self) -> bool:
+        """Whether something other than the product has deleted or damaged an object."""
+        return bool(self._harmed)
 
     @property
     def is_up(self) -> bool:
@@ -128,11 +145,25 @@ class ObjectStore:
         return [name for name in self._objects if "/" in name]
 
     def lose_all_objects(self) -> None:
-        self._objects.clear()
-        self.backups.clear()
+        self.lose(*self._objects)
+
+    def lose(self, *names: str) -> None:
+        """Delete objects behind the product's back, as a lifecycle rule does."""
+        self._harmed.update(names)
+        for name in names:
+            del self._objects[name]
+            self.backups.pop(name.removesuffix(".json"), None)
 
     def damage(self, name: str) -> None:
+        self._harmed.add(name)
         self._objects[name] += b"?"
+
+    def intact_backups(self) -> Iterator[StoredBackup]:
+        return (backup for backup in self.backups.values() if backup.manifest.data_name not in self._harmed)
+
+    def intact_spans(self) -> Iterator[Span]:
+        files = (name.partition("/")[2] for name in self.segment_names() if name not in self._harmed)
+        return (segment.span for segment in map(Segment.parse, files) if segment)
 
     def content_of(self, snapshot: bytes) -> Backup:
         return self._snapshots[hashlib.sha256(snapshot).hexdigest()]

@@ -164,7 +164,9 @@ class _Merge:
     def add(self, revision: int, writes: Iterable[str]) -> None:
         if revision != self.revision + 1:
             raise DivergedError(revision)
-        self.writes += writes
+        for entry in writes:
+            self.bucket.create_revisions.setdefault(entry, revision)
+            self.writes.append(entry)
         self.revision = revision
 
     def finish(self) -> "_Merge":

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from datetime import timedelta
 
 from model.simulator.etcd import Data
-from model.simulator.product.world import CLUSTERS, ProductWorld
+from model.simulator.product.world import CLUSTERS, TENANTS, ProductWorld
 
 
 class Faults:
@@ -76,6 +76,17 @@ class Faults:
         volume = self._world.kubernetes.volume_of(pod)
         return list(volume.directories.values()) if volume else []
 
+    def lose_all_objects(self) -> None:
+        """Lose the Kubernetes cluster with its volumes. No finalizer runs. Only the store and the manifests remain."""
+        world, ledger = self._world, self._world.ledger
+        for raw in (raw for namespace in {*CLUSTERS.values(), *TENANTS} for raw in world.store.contents(namespace)):
+            if raw["kind"] == "Pod":
+                world.etcd.stop(raw["metadata"]["name"])
+            world.store.remove(raw)
+        world.operator.restart()
+        for lost in (ledger.of_cluster, ledger.of_tenant, ledger.bound_tenants, ledger.switched_tenants):
+            lost.clear()
+
     def repair_operator(self) -> None:
         """End the faults that keep the operator from observing or reporting anything."""
         world = self._world
@@ -90,6 +101,7 @@ class Faults:
     def end_all(self) -> None:
         world = self._world
         self.repair_operator()
+        world.close_other_sites()
         world.jobs.hang = False
         world.bucket.set_state("up")
         world.source.is_reachable = True

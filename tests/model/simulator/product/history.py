@@ -15,8 +15,17 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.runtime.controller import BLOCKED_BACKOFF
 from model.simulator.product.api_servers import GitConfig
-from model.simulator.product.mishaps import MISHAPS, share_prefix
-from model.simulator.product.operations import CLIENT_CAS, NEWER, OLDER, OPERATIONS, Scene, bind_tenant, choose_backup
+from model.simulator.product.mishaps import DISASTERS, MISHAPS, share_prefix
+from model.simulator.product.operations import (
+    CLIENT_CAS,
+    NEWER,
+    OLDER,
+    OPERATIONS,
+    Scene,
+    bind_tenant,
+    choose_backup,
+    choose_place,
+)
 from model.simulator.product.promises import require
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE, ClientCA
@@ -26,6 +35,7 @@ from support.manifests import is_ready, is_terminating
 
 MAX_EPISODES = 3
 CONSENT, LASTING_FAULTS = "the user accepts a loss", "faults outlast all deadlines"
+LATEST, CHOICE = "a restore to the latest completes", "the user chooses a candidate"
 #: How long an episode continues before its faults end, and how long the second operation waits for the first.
 _FAULT_STEPS, _ACTIVATION_STEPS = 25, 8
 _GIT_CONFIGS: tuple[GitConfig, ...] = ("no etcd", "no etcd", "old etcd", "old etcd", "script")
@@ -210,7 +220,7 @@ class History:
 
     def _add_mishap(self, scene: Scene, probability: float) -> None:
         if scene.chance(probability):
-            name = self._random.choice(list(MISHAPS))
+            name = self._random.choice(list(DISASTERS if scene.chance(0.1) else MISHAPS))
             self._note(name)
             self.coverage.features.add(name)
             MISHAPS[name](scene)
@@ -231,8 +241,35 @@ class History:
         if world.store.get("EtcdCluster", scene.cluster) is None:
             self._create_again(scene)
             world.settle()
+        self._follow_refusal(scene, "EtcdCluster", scene.cluster)
         if scene.chance(0.7):
             self._give_consent(scene)
+        if world.bucket.backups and scene.chance(0.8 if self.coverage.features & DISASTERS.keys() else 0.3):
+            self._restore_latest(scene)
+
+    def _restore_latest(self, scene: Scene) -> None:
+        name, source = scene.new_name("latest"), choose_place(scene)
+        self._note(f"restore the latest of {scene.cluster} from {source}")
+        self._world.user.restore(name, source, safetySnapshot=scene.chance())
+        self._world.settle()
+        if self._world.is_ready("EtcdRestore", name):
+            self.coverage.features.add(LATEST)
+        elif self._follow_refusal(scene, "EtcdRestore", name) and scene.chance(0.4):
+            self._restore_latest(scene)
+
+    def _follow_refusal(self, scene: Scene, kind: str, name: str) -> bool:
+        """Choose one of the candidates that the status prints. Return False if it has none."""
+        if not (candidates := self._world.user.candidates(kind, name)):
+            return False
+        source = self._random.choice(candidates)
+        self._note(f"choose {source} for {name}")
+        self.coverage.features.add(CHOICE)
+        if kind == "EtcdCluster":
+            self._world.user.correct_bootstrap(name, source)
+        else:
+            self._world.user.restore(scene.new_name("chosen"), source, safetySnapshot=scene.chance())
+        self._world.settle()
+        return True
 
     def _skip_failing_revision_bump(self, scene: Scene) -> None:
         """Follow the status's advice. The operator retries a bump without end if its source has lost the data."""

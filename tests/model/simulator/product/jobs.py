@@ -88,8 +88,6 @@ class Jobs:
         self.hang_response: ProgressReport | NoProgress = NoProgress.SILENT
         #: Whether etcd sends snapshots, but is too slow to list its keys.
         self.key_reads_time_out = False
-        #: The create revision by `put` entry. A restored key keeps the one from the snapshot that first had it.
-        self._create_revisions: dict[str, int] = {}
 
     def run(self) -> None:
         for pod in self._store.all("Pod", {RUN_BY: "jobs"}):
@@ -224,10 +222,10 @@ class Jobs:
         data, applied = process.data, process.data.applied
         entries = live_puts(data.log[: data.commit])
         for revision, (_term, entry) in enumerate(data.log[: data.commit], data.revision_offset + 1):
-            self._create_revisions.setdefault(entry, revision)
+            self._bucket.create_revisions.setdefault(entry, revision)
 
         async def read_key_ages() -> KeyAges | None:
-            revisions = {entry.removeprefix("put ").encode(): self._create_revisions[entry] for entry in entries}
+            revisions = {entry.removeprefix("put ").encode(): self._bucket.create_revisions[entry] for entry in entries}
             reader = KeyReader(revisions, data.revision, times_out=self.key_reads_time_out)
             with patch.object(source, "SAMPLE_KEYS", SAMPLE_KEYS), redirect_stdout(None):
                 return await source.read_key_ages(

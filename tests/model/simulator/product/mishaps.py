@@ -3,10 +3,11 @@
 from datetime import timedelta
 from typing import get_args
 
+from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.kubernetes import NODE_NAMES
 from model.simulator.operator import Fault
-from model.simulator.product.operations import Action, Scene
+from model.simulator.product.operations import Action, Scene, choose_backup, choose_place, have_stored_data
 from model.simulator.product.promises import READER
 from model.simulator.product.work_queue import WATCHED
 from model.simulator.product.world import TENANTS
@@ -182,6 +183,69 @@ def _damage_segment(scene: Scene) -> None:
         scene.world.bucket.damage(scene.random.choice(names))
 
 
+def _lose_stored_objects(scene: Scene) -> None:
+    """Lose a base, one of its two files, or some consecutive segments. Recent objects matter most."""
+    have_stored_data(scene)
+    bucket = scene.world.bucket
+    choices = [bucket.segment_names()[-scene.random.randint(1, 6) :][:2]]
+    for backup in list(bucket.intact_backups())[-2:]:
+        manifest, data = manifest_name(backup.manifest.name), backup.manifest.data_name
+        choices += [[manifest], [data], [manifest, data]]
+    bucket.lose(*scene.random.choice(choices))
+
+
+def _run_other_site(scene: Scene, source: Manifest | None) -> None:
+    """Let the same manifests write to the store from another Kubernetes cluster, at most until the faults end."""
+    world = scene.world
+    world.close_other_sites()
+    world.are_other_sites_faster = scene.chance()
+    world.open_site(scene.cluster, source)
+    world.run(20, seconds=3)
+    world.wait_for_scheduled_backups(1)
+    if scene.chance():
+        world.close_other_sites()
+        world.wait_for_scheduled_backups(scene.random.choice([0, 1]))
+
+
+def _drill(scene: Scene) -> None:
+    have_stored_data(scene)
+    source = choose_backup(scene) if scene.chance(0.4) else choose_place(scene)
+    _run_other_site(scene, source)
+
+
+def _add_second_writer(scene: Scene) -> None:
+    have_stored_data(scene)
+    _run_other_site(scene, None)
+
+
+def _lose_all_objects(scene: Scene) -> None:
+    """Apply the manifests again afterward, sometimes after a failover. The cluster may get a source in Git first."""
+    world, user = scene.world, scene.world.user
+    if world.source.fences and not world.ledger.has_migrated:
+        return  # Only the source's administrator could lift that fence.
+    have_stored_data(scene)
+    kinds = ["EtcdCluster", "EtcdBackupSchedule", "ApiServerBinding", *["EtcdRestore"] * scene.chance(0.3)]
+    applied = [(kind, raw["metadata"]["name"]) for kind in kinds for raw in world.store.all(kind)]
+    tenants = [tenant for tenant, api_server in world.api_servers.items() if api_server.deployment]
+    world.faults.lose_all_objects()
+    world.run(2)
+    if scene.chance(0.25):
+        _run_other_site(scene, choose_place(scene))
+    if scene.chance():
+        user.rebuild(scene.cluster, choose_place(scene))
+    for tenant in tenants:
+        user.sync_api_server(tenant)
+    for kind, name in applied:
+        user.apply_again(kind, name)
+
+
+#: What tests the selection of the latest point. A history adds these more often than other mishaps.
+DISASTERS: dict[str, Action] = {
+    "objects vanish from the store": _lose_stored_objects,
+    "a drill writes to the store": _drill,
+    "a second cluster writes to the store": _add_second_writer,
+    "all Kubernetes objects are lost": _lose_all_objects,
+}
 MISHAPS: dict[str, Action] = {
     "the operator is down": lambda scene: scene.world.faults.stop_operator(),
     "the operator's clock is wrong": lambda scene: scene.world.faults.set_operator_clock(
@@ -236,4 +300,5 @@ MISHAPS: dict[str, Action] = {
     "all keys are deleted": _delete_all_keys,
     "a foreign backup is restored": _restore_foreign_data(is_import=False),
     "a snapshot is imported": _restore_foreign_data(is_import=True),
+    **DISASTERS,
 }

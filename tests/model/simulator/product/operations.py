@@ -188,13 +188,28 @@ def _have_scheduled_backups(scene: Scene) -> None:
 
 
 def choose_backup(scene: Scene) -> Manifest:
-    """Return a value for `spec.from`. It can name a backup that is unfinished, or belongs to the other cluster."""
+    """Return a source in any form. It can name a backup that is unfinished, or belongs to the other cluster."""
     sources: list[Manifest] = [{"backupRef": {"name": name}} for name in scene.names("EtcdBackup")]
-    sources += [{"scheduleRef": {"name": name}} for name in scene.names("EtcdBackupSchedule")] * 2
-    sources += [{"store": STORE, "name": name} for name in list(scene.world.bucket.backups)[:2]]
-    if scene.world.bucket.backups:
-        sources.append({"store": STORE})
-    return scene.random.choice(sources or [{"backupRef": {"name": f"{scene.cluster}-typo"}}])
+    places: list[Manifest] = [{"scheduleRef": {"name": name}} for name in scene.names("EtcdBackupSchedule")]
+    if stored := list(scene.world.bucket.backups.values()):
+        places.append({"store": STORE})
+        for place in places:
+            backup = scene.random.choice(stored).manifest
+            revision = backup.revision + scene.random.choice([0, 0, 2])
+            sources += [{**place, "name": backup.name}, {**place, "name": backup.name, "revision": revision}]
+    return scene.random.choice([*sources, *places * 2] or [{"backupRef": {"name": f"{scene.cluster}-typo"}}])
+
+
+def choose_place(scene: Scene) -> Manifest:
+    """Return a source without a point, which means the latest."""
+    has_schedule = ("EtcdBackupSchedule", f"{scene.cluster}-auto") in scene.world.user.specs
+    return {"scheduleRef": {"name": f"{scene.cluster}-auto"}} if has_schedule and scene.chance() else {"store": STORE}
+
+
+def have_stored_data(scene: Scene) -> None:
+    """Give the cluster a schedule that has stored something, with or without continuous backup."""
+    if not scene.names("EtcdBackupSchedule"):
+        scene.random.choice([_have_recording, _have_scheduled_backups])(scene)
 
 
 def _restore(scene: Scene) -> None:
@@ -216,6 +231,8 @@ def _recover_point_in_time(scene: Scene) -> None:
     target = scene.random.choice([{"time": timestamp(time)}] * 3 + [{"revision": revision}, {}])
     sources: list[Manifest] = [{"scheduleRef": {"name": f"{scene.cluster}-auto"}}, {"store": STORE}]
     source = scene.random.choice(sources)
+    if target and world.bucket.backups and scene.chance(0.2):
+        source = {**source, "name": scene.random.choice(list(world.bucket.backups))}
     world.user.restore(scene.new_name("restore"), {**source, **target}, safetySnapshot=scene.chance(0.7))
 
 

@@ -27,6 +27,7 @@ from model.simulator.etcd import Data, Process, Volume
 from model.simulator.product.api_servers import ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
 from model.simulator.product.downloads import Selection
+from model.simulator.product.selections import SelectionCheck
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
 from model.simulator.restores import Backup
 from model.simulator.tls import is_trusted
@@ -58,7 +59,7 @@ class Promises:
 
     def __init__(self, world: ProductWorld) -> None:
         self._world = world
-        world.downloads.on_selected = self._note_selection
+        world.downloads.on_selected = self._check_selection
         world.downloads.on_downloaded = self._check_replay
         world.key_restores.on_write = self._check_restored_key
         self._ledger = world.ledger
@@ -365,11 +366,17 @@ class Promises:
             is_recent = self._world.now - start < timedelta(seconds=2 * IDLE_SEGMENT_SECONDS)
             require(2, is_recent or any(item.start <= start <= item.end for item in stored), f"{name} lacks {window}")
 
-    def _note_selection(self, selected: Selection) -> None:
+    def _check_selection(self, selected: Selection) -> None:
+        check = SelectionCheck(self._world, selected)
+        require(1, not (loss := check.find_lost_writes()), loss)
+        require(1, not (refusal := check.find_needless_refusal()), f"ordinary use was refused: {refusal}")
         if time := selected.query.target.time:
             self._target_times[selected.backup, selected.revision].add(time)
 
     def _check_replay(self, backup: str, result: Backup) -> None:
+        timeline = self._world.timelines.by_id.get(result.cluster_id)
+        if timeline and result.revision > self._world.bucket.backups[backup].manifest.revision:
+            require(1, result.keys == timeline.keys_at(result.revision), f"the replay of {backup} is not exact")
         for time in self._target_times[backup, result.revision]:
             self._check_replay_to(time, result.cluster_id, result.keys)
 

@@ -1,5 +1,8 @@
 """The entry point of the whole-product simulator."""
 
+import copy
+
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from model.simulator.product.faults import Faults
 from model.simulator.product.promises import Promises
@@ -10,8 +13,9 @@ from model.simulator.product.world import ProductWorld
 class Simulation(ProductWorld):
     """A world with a user and faults, in which every step checks the promises."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, production: ProductWorld | None = None, site: int = 0) -> None:
+        super().__init__(production, site)
+        self._sites_opened = 0
         self.user = User(self)
         self.faults = Faults(self)
         self.promises = Promises(self)
@@ -34,6 +38,18 @@ class Simulation(ProductWorld):
         self.run(5)
         self.user.apply_again("EtcdCluster", name)
         self.settle()
+
+    def open_site(self, cluster: str, source: Manifest | None) -> "Simulation":
+        """Apply a cluster and its schedule in another Kubernetes cluster. With `source`, that is a restore drill."""
+        self._sites_opened += 1
+        site = Simulation(self, self._sites_opened)
+        self.other_sites.append(site)
+        site.issuers = self.issuers
+        site.user.specs = copy.deepcopy(self.user.specs)
+        site.user.rebuild(cluster, source)
+        site.user.apply_again("EtcdBackupSchedule", f"{cluster}-auto")
+        site.applications.add(cluster)
+        return site
 
     def phase(self, kind: str, name: str) -> str:
         return str(self.status(kind, name).get("phase", ""))

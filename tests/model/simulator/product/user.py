@@ -15,7 +15,7 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, CLUSTER_LABEL, REPLACE_VOLUME, Manifest
-from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
 from model.simulator.issuer import Issuer
@@ -23,6 +23,7 @@ from model.simulator.migration_pods import SOURCE_URL
 from model.simulator.product.api_servers import FOREIGN_ETCD
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
 from model.simulator.product.ledger import RestoreIntent
+from model.simulator.product.selections import candidates_in
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, NEIGHBORS, TENANTS, ProductWorld, cluster_of
 from model.simulator.restores import Backup
 from model.simulator.store import Propagation
@@ -281,7 +282,14 @@ class User:
     def restore(self, name: str, source: Manifest, kind: str = "EtcdRestore", **fields: Any) -> None:
         """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""
         cluster = cluster_of(name)
+        if kind == "EtcdRestore":
+            self._record_choice(cluster, source)
         self.create(kind, name, {"clusterRef": {"name": cluster}, **self._source_fields(cluster, source), **fields})
+
+    def _record_choice(self, cluster: str, source: Manifest) -> None:
+        if "revision" in source and (stored := self._world.bucket.backups.get(source.get("name", ""))):
+            point = (cluster, stored.manifest.cluster_id, source["revision"])
+            self._world.timelines.choices.setdefault(point, self._world.now)
 
     def _source_fields(self, cluster: str, source: Manifest) -> Manifest:
         stored = self._world.bucket.backups.values()
@@ -308,11 +316,29 @@ class User:
         reference = {"snapshot": {"path": name}} if is_import else {"name": name}
         self.restore(name, {"store": STORE, **reference})
 
-    def rebuild(self, cluster: str, source: Manifest) -> None:
+    def rebuild(self, cluster: str, source: Manifest | None) -> None:
         """Create a deleted cluster again, with its last spec and with `source` as `spec.bootstrap.from`."""
         spec = {**self.specs["EtcdCluster", cluster], "paused": False, "hibernation": "Disabled"}
-        if self.create("EtcdCluster", cluster, {**spec, "bootstrap": self._source_fields(cluster, source)}):
+        spec["bootstrap"] = self._source_fields(cluster, source) if source else {}
+        if self.create("EtcdCluster", cluster, spec) and source:
             self._ledger.chosen_backups.add(cluster)
+            self._record_choice(cluster, source)
+
+    def candidates(self, kind: str, name: str) -> list[Manifest]:
+        """Return a source for each candidate that the status of a refused restore or bootstrap prints."""
+        raw = self._store.get(kind, name)
+        source = (raw["spec"]["bootstrap"] if kind == "EtcdCluster" else raw["spec"]).get("from", {}) if raw else {}
+        place = {field: source[field] for field in ("scheduleRef", "store") if field in source}
+        printed = candidates_in(self._world.status(kind, name).get("message", "")) if place else []
+        return [{**place, "name": backup, "revision": revision} for backup, revision in printed]
+
+    def correct_bootstrap(self, cluster: str, source: Manifest) -> None:
+        """Replace the source of a cluster that has not started."""
+        self._ledger.chosen_backups.add(cluster)
+        self._record_choice(cluster, source)
+        fields = self._source_fields(cluster, source)
+        cleared = dict.fromkeys(self.specs["EtcdCluster", cluster]["bootstrap"].get("from", ()))
+        self.edit("EtcdCluster", cluster, bootstrap={**fields, "from": {**cleared, **source}})
 
     # --- Tenants
 
@@ -373,6 +399,7 @@ class User:
         """Let a schedule's last backup take the place of all earlier ones."""
         last = self._world.status("EtcdBackupSchedule", f"{cluster}-auto").get("lastBackup")
         if last and (stored := self._world.bucket.backups.get(last["name"])):
+            self._world.timelines.accepted[stored.manifest.cluster_id] = parse_timestamp(stored.manifest.started_at)
             self._ledger.released_backups |= set(range(stored.serial))
             self.annotate("EtcdBackup", last["name"], ACCEPT_DATA, stored.manifest.cluster_id)
 

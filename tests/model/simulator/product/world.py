@@ -24,6 +24,7 @@ from model.simulator.product.downloads import Downloads
 from model.simulator.product.jobs import Jobs
 from model.simulator.product.key_restores import KeyRestores
 from model.simulator.product.ledger import Ledger
+from model.simulator.product.timelines import Timeline, Timelines
 from model.simulator.product.work_queue import WorkQueue
 from model.simulator.store import Store
 from support.manifests import is_terminating
@@ -36,6 +37,8 @@ MIGRATION_TARGET = "b"
 TENANTS = ("red", "blue")
 #: Clients write once in this many steps, which keeps the logs short.
 _STEPS_PER_WRITE = 2
+#: Keeps the UIDs, the random IDs and the keys of different Kubernetes clusters apart.
+_IDS_PER_SITE = 100_000
 #: The length of each step while nothing happens. They add up to more than the operator's short grace periods.
 _IDLE_STEP_SECONDS = (1, 5, 11, 31)
 
@@ -68,14 +71,18 @@ class NamespacedStore(Store):
 class ProductWorld:
     """Runs the operator, Kubernetes, etcd and the clients in steps. `promises.Promises` checks each step."""
 
-    def __init__(self) -> None:
-        self.now = datetime(2026, 1, 1, tzinfo=UTC)
-        self.store = NamespacedStore(self._clock)
+    def __init__(self, production: "ProductWorld | None" = None, site: int = 0) -> None:
+        """With `production`, this is a further Kubernetes cluster with the number `site`, and shares that bucket."""
+        self.site = site
+        self.now: datetime = production.now if production else datetime(2026, 1, 1, tzinfo=UTC)
+        self.store = NamespacedStore(self._clock, first_uid=site * _IDS_PER_SITE)
         self.store.create_namespaces()
         self.store.on_gone = self._release_volume
         self.etcd = Etcd()
         self.kubernetes = Controllers(self.store, self.etcd, self._clock)
         self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
+        if production:
+            self.bucket.share_objects_of(production.bucket)
         self.recorders = Recorders(self.kubernetes, self.bucket)
         self.downloads = Downloads(self.store, self.bucket)
         self.kubernetes.backups.download = self.downloads.stage
@@ -92,18 +99,29 @@ class ProductWorld:
         self.operator.new_etcd_client = partial(ClientWithSource, self.source)
         self.operator.backup_progress = self.jobs.progress
         self.operator.recorder_report = self.recorders.report
+        self.operator.last_id = site * _IDS_PER_SITE
         self.operator.restart()
         self.queue = WorkQueue(self.operator, self.store)
         self.is_operator_down = False
         self.ledger = Ledger()
+        self.timelines: Timelines = production.timelines if production else Timelines()
         #: The clusters to which an application writes with the root certificate.
         self.applications: set[str] = set()
         #: Called whenever Kubernetes and etcd have run, and before the clients write.
         self.observers: list[Callable[[], None]] = []
         self.steps = 0
+        #: The other Kubernetes clusters, which run along with this one.
+        self.other_sites: list[ProductWorld] = []
+        #: Whether they run first in each step, and so get the name if two schedules start the same backup.
+        self.are_other_sites_faster = False
 
     def close(self) -> None:
+        self.close_other_sites()
         self.operator.close()
+
+    def close_other_sites(self) -> None:
+        while self.other_sites:
+            self.other_sites.pop().close()
 
     def _clock(self) -> datetime:
         return self.now
@@ -112,6 +130,10 @@ class ProductWorld:
 
     def step(self, seconds: float = 1.0) -> list[str]:
         """Advance the clock, and run everything once. Return the operator's writes."""
+        sites = [*self.other_sites, self] if self.are_other_sites_faster else [self, *self.other_sites]
+        return {site: site.step_alone(seconds) for site in sites}[self]
+
+    def step_alone(self, seconds: float) -> list[str]:
         if seconds > 1:
             # A recorder receives a write at once. Without this, it would date the user's last writes after the jump.
             self.recorders.run()
@@ -146,6 +168,7 @@ class ProductWorld:
     def _run_kubernetes(self) -> None:
         self.store.create_namespaces()
         self.kubernetes.run()
+        self._follow_timelines()
         answer_requests(self.store, self.issuers)
         for api_server in self.api_servers.values():
             api_server.run()
@@ -153,6 +176,35 @@ class ProductWorld:
             observer()
         self.recorders.run()
         self.jobs.run()
+
+    def _follow_timelines(self) -> None:
+        for name, process in self.etcd.processes.items():
+            cluster, data = cluster_of(name), process.data
+            if cluster in CLUSTERS and data.may_campaign:
+                timeline = self.timelines.by_id.get(hex_id(data.cluster_id)) or self._start_timeline(cluster, data)
+                timeline.log += data.log[len(timeline.log) : data.commit]
+
+    def _start_timeline(self, cluster: str, data: Data) -> Timeline:
+        timelines, source = self.timelines, self.kubernetes.backups.sources.get(data.cluster_id)
+        on_volumes = {hex_id(item.cluster_id) for claim in self.claims(cluster) for item in self.data_of(claim)}
+        uid = (self.store.get("EtcdCluster", cluster) or {}).get("metadata", {}).get("uid", "")
+        earlier = (
+            item for item in timelines.by_id.values() if item.cluster_id in on_volumes or item.cluster_uid == uid
+        )
+        timelines.by_id[hex_id(data.cluster_id)] = timeline = Timeline(
+            cluster_id=hex_id(data.cluster_id),
+            cluster=cluster,
+            site=self.site,
+            cluster_uid=uid,
+            started_at=self.now,
+            is_restored=source is not None,
+            parent=timelines.by_id.get(source.cluster_id) if source else None,
+            fork_revision=source.revision if source and source.sha256 else None,
+            replaced=max(earlier, key=lambda item: item.started_at, default=None),
+            chosen_at=timelines.choices.get((cluster, source.cluster_id, source.revision)) if source else None,
+            revision_offset=data.revision_offset,
+        )
+        return timeline
 
     def _release_volume(self, manifest: Manifest) -> None:
         if manifest["kind"] == "PersistentVolumeClaim":
@@ -181,7 +233,7 @@ class ProductWorld:
 
     def _put(self, process: Process, key_start: str) -> str:
         """Write a new key. Return it if it was acknowledged, and otherwise ""."""
-        key = f"{key_start}{self.steps}.{len(self.ledger.acknowledged_at)}"
+        key = f"{key_start}{self.steps}.{self.site * _IDS_PER_SITE + len(self.ledger.acknowledged_at)}"
         if not self.etcd.put(process, key):
             return ""
         self.ledger.acknowledged_at[key] = self.now

@@ -1,0 +1,404 @@
+"""On the worst day, the documented source brings back the right data, or names the candidates.
+
+The invariants in `simulator/product/selections.py` also judge every selection in these scenarios.
+"""
+
+from typing import Literal
+
+import pytest
+
+from etcd_operator.core.backup.metadata import manifest_name
+from etcd_operator.core.kube.names import Manifest
+from model.simulator.product.simulation import Simulation
+from model.simulator.product.user import STORE
+
+CLUSTER, SCHEDULE = ("EtcdCluster", "a"), ("EtcdBackupSchedule", "a-auto")
+FROM_SCHEDULE: Manifest = {"scheduleRef": {"name": "a-auto"}}
+FROM_STORE: Manifest = {"store": STORE}
+Kind = Literal["EtcdRestore", "EtcdCluster", "EtcdKeyRestore"]
+
+in_both_places = pytest.mark.parametrize("place", [FROM_SCHEDULE, FROM_STORE], ids=["schedule", "store"])
+with_and_without_recording = pytest.mark.parametrize("is_recorded", [True, False], ids=["recorded", "snapshots"])
+as_restore_and_bootstrap = pytest.mark.parametrize("kind", ["EtcdRestore", "EtcdCluster"])
+
+
+def start_production(world: Simulation, *, is_recorded: bool = True, keep_last: int = 3) -> None:
+    world.user.create_cluster("a")
+    world.settle()
+    world.user.fill("a", 100)
+    world.user.schedule("a", keep_last, continuous={"enabled": is_recorded})
+    world.run(15, seconds=3)
+    if not is_recorded:
+        world.wait_for_scheduled_backups(1)
+
+
+def write_and_store(world: Simulation, keys: int = 40) -> frozenset[str]:
+    """Write keys, wait until the store has them, and return all keys."""
+    world.user.fill("a", keys)
+    if world.user.specs[SCHEDULE]["continuous"]["enabled"]:
+        world.run(8, seconds=3)
+    else:
+        world.wait_for_scheduled_backups(1)
+    return world.keys("a")
+
+
+def lose_everything(world: Simulation) -> None:
+    world.faults.lose_all_objects()
+    world.run(2)
+    world.user.apply_again(*SCHEDULE)
+
+
+def start_empty(world: Simulation) -> None:
+    """Create the cluster without a source, and let its schedule take a backup."""
+    world.user.rebuild("a", None)
+    world.settle()
+    world.wait_for_scheduled_backups(1)
+
+
+def request(world: Simulation, kind: Kind, source: Manifest) -> list[Manifest]:
+    """Ask for the data, and return the candidates of a refusal."""
+    name = "a" if kind == "EtcdCluster" else f"a-back{world.steps}"
+    if kind == "EtcdKeyRestore":
+        world.user.restore_keys(name, source)
+        world.settle()
+        world.user.confirm_key_restore(name)
+    elif kind == "EtcdRestore":
+        world.user.restore(name, source, safetySnapshot=False)
+    elif world.store.get(*CLUSTER):
+        world.user.correct_bootstrap("a", source)
+    else:
+        world.user.rebuild("a", source)
+    world.settle()
+    candidates = world.user.candidates(kind, name)
+    assert candidates or world.is_ready(kind, name), world.describe()
+    return candidates
+
+
+def recover_from_total_loss(world: Simulation, kind: Kind, source: Manifest) -> list[Manifest]:
+    lose_everything(world)
+    if kind == "EtcdRestore":
+        start_empty(world)
+    return request(world, kind, source)
+
+
+def cluster_id(world: Simulation) -> str:
+    return str(world.status(*CLUSTER)["clusterID"])
+
+
+def backups_of(world: Simulation, wanted_id: str) -> list[str]:
+    return [name for name, backup in world.bucket.backups.items() if backup.manifest.cluster_id == wanted_id]
+
+
+def candidate_of(world: Simulation, candidates: list[Manifest], wanted_id: str) -> Manifest:
+    (candidate,) = (item for item in candidates if item["name"] in backups_of(world, wanted_id))
+    return candidate
+
+
+def drill(world: Simulation, source: Manifest | None = FROM_SCHEDULE) -> Simulation:
+    """Run the same manifests in another Kubernetes cluster, until its schedule has stored a backup."""
+    world.are_other_sites_faster = True
+    site = world.open_site("a", source)
+    world.run(25, seconds=3)
+    world.wait_for_scheduled_backups(1)
+    assert backups_of(world, cluster_id(site))
+    world.are_other_sites_faster = False
+    return site
+
+
+def continue_production(world: Simulation) -> frozenset[str]:
+    world.close_other_sites()
+    world.run(3, seconds=120)
+    return write_and_store(world)
+
+
+# --- The latest includes the recording
+
+
+@in_both_places
+@pytest.mark.parametrize("kind", ["EtcdRestore", "EtcdCluster", "EtcdKeyRestore"])
+@pytest.mark.sampled(every=6)
+def test_latest_has_the_recorded_writes(world: Simulation, kind: Kind, place: Manifest) -> None:
+    start_production(world)
+    expected = write_and_store(world)
+    if kind == "EtcdRestore":
+        world.faults.wipe("a-0")
+    elif kind == "EtcdCluster":
+        lose_everything(world)
+    else:
+        world.user.edit(*SCHEDULE, suspend=True)
+        world.run(4)
+        world.user.delete_all_keys("a")
+    assert request(world, kind, place) == []
+    assert world.keys("a") == expected
+
+
+# --- A cluster that is applied again is empty
+
+
+@with_and_without_recording
+@in_both_places
+@as_restore_and_bootstrap
+@pytest.mark.sampled(every=8)
+def test_empty_backup_does_not_win(world: Simulation, kind: Kind, place: Manifest, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded)
+    expected = write_and_store(world)
+    lose_everything(world)
+    start_empty(world)
+    assert world.bucket.history[-1].keys == frozenset()
+    if kind == "EtcdCluster":
+        lose_everything(world)
+    assert request(world, kind, place) == []
+    assert world.keys("a") == expected
+
+
+@with_and_without_recording
+@pytest.mark.slow
+def test_schedule_of_an_empty_cluster_names_the_earlier_data(world: Simulation, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded, keep_last=1)
+    expected, earlier_id = write_and_store(world), cluster_id(world)
+    lose_everything(world)
+    start_empty(world)
+    world.wait_for_scheduled_backups(2)
+    assert not world.is_ready(*SCHEDULE)
+    assert earlier_id in world.status(*SCHEDULE)["message"]
+    request(world, "EtcdRestore", FROM_SCHEDULE)
+    assert world.keys("a") == expected
+    world.wait_for_scheduled_backups(2)
+    world.settle()
+    assert world.is_ready(*SCHEDULE), world.describe()
+
+
+@with_and_without_recording
+@in_both_places
+@pytest.mark.slow
+def test_writes_to_the_empty_cluster_make_it_a_candidate(world: Simulation, place: Manifest, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded)
+    expected, earlier_id = write_and_store(world), cluster_id(world)
+    lose_everything(world)
+    start_empty(world)
+    write_and_store(world, 200)
+    candidates = request(world, "EtcdRestore", place)
+    assert len(candidates) == 2
+    assert request(world, "EtcdRestore", candidate_of(world, candidates, earlier_id)) == []
+    assert world.keys("a") == expected
+
+
+@in_both_places
+@pytest.mark.slow
+def test_key_restore_does_not_use_the_empty_backup_or_unrelated_data(world: Simulation, place: Manifest) -> None:
+    start_production(world)
+    earlier_id = cluster_id(world)
+    lose_everything(world)
+    start_empty(world)
+    world.user.restore_keys("a-keys", place)
+    world.settle()
+    assert world.phase("EtcdKeyRestore", "a-keys") == "Failed"
+    assert f"{earlier_id}, and unrelated" in world.status("EtcdKeyRestore", "a-keys")["message"]
+
+
+# --- A drill, or another writer, uses the same prefix
+
+
+@with_and_without_recording
+@in_both_places
+@as_restore_and_bootstrap
+@pytest.mark.sampled(every=8)
+def test_drill_does_not_win(world: Simulation, kind: Kind, place: Manifest, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded)
+    production_id = cluster_id(world)
+    drill(world)
+    expected = continue_production(world)
+    candidates = recover_from_total_loss(world, kind, place)
+    assert len(candidates) == 2
+    assert request(world, kind, candidate_of(world, candidates, production_id)) == []
+    assert world.keys("a") == expected
+
+
+@in_both_places
+@pytest.mark.slow
+def test_key_restore_does_not_use_a_drill(world: Simulation, place: Manifest) -> None:
+    start_production(world, is_recorded=False)
+    expected = world.keys("a")
+    drill(world)
+    world.user.delete_all_keys("a")
+    candidates = request(world, "EtcdKeyRestore", place)
+    assert request(world, "EtcdKeyRestore", candidate_of(world, candidates, cluster_id(world))) == []
+    assert world.keys("a") == expected
+
+
+@with_and_without_recording
+@pytest.mark.parametrize("source", [FROM_SCHEDULE, None], ids=["drill", "unrelated"])
+@pytest.mark.slow
+def test_schedule_reports_the_other_writer(world: Simulation, source: Manifest | None, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded, keep_last=1)
+    other_id = cluster_id(drill(world, source))
+    continue_production(world)
+    world.wait_for_scheduled_backups(2)
+    assert other_id in world.status(*SCHEDULE)["message"]
+    assert backups_of(world, other_id)
+
+
+@with_and_without_recording
+@pytest.mark.slow
+def test_failover_is_the_latest(world: Simulation, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded)
+    lose_everything(world)
+    site = drill(world)
+    site.applications.clear()
+    world.wait_for_scheduled_backups(1)
+    expected = site.keys("a")
+    world.close_other_sites()
+    assert request(world, "EtcdCluster", FROM_STORE) == []
+    assert world.keys("a") == expected
+
+
+# --- The choice between histories
+
+
+def choose_production(world: Simulation, kind: Kind, *, is_recorded: bool = True, keep_last: int = 3) -> Manifest:
+    """Lose everything after a drill, follow the refusal, and return the source that was chosen."""
+    start_production(world, is_recorded=is_recorded, keep_last=keep_last)
+    production_id = cluster_id(world)
+    drill(world)
+    continue_production(world)
+    chosen = candidate_of(world, recover_from_total_loss(world, kind, FROM_SCHEDULE), production_id)
+    request(world, kind, chosen)
+    return chosen
+
+
+@with_and_without_recording
+@as_restore_and_bootstrap
+@pytest.mark.slow
+def test_choice_survives_the_next_loss(world: Simulation, kind: Kind, is_recorded: bool) -> None:
+    choose_production(world, kind, is_recorded=is_recorded)
+    expected = write_and_store(world)
+    assert recover_from_total_loss(world, kind, FROM_STORE) == []
+    assert world.keys("a") == expected
+
+
+@pytest.mark.slow
+def test_choice_survives_the_deletion_of_the_backups_that_first_stored_it(world: Simulation) -> None:
+    choose_production(world, "EtcdCluster", is_recorded=False, keep_last=1)
+    write_and_store(world)
+    chosen_id = cluster_id(world)
+    world.user.delete(*CLUSTER)
+    world.settle()
+    world.user.delete_claims("a")
+    world.settle()
+    request(world, "EtcdCluster", FROM_SCHEDULE)
+    expected = write_and_store(world)
+    for name in backups_of(world, chosen_id):
+        world.user.edit("EtcdBackup", name, deletionPolicy="Delete")
+        world.run(2)
+        world.user.delete("EtcdBackup", name)
+    world.settle()
+    assert not backups_of(world, chosen_id)
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_STORE) == []
+    assert world.keys("a") == expected
+
+
+@pytest.mark.slow
+def test_choice_does_not_cover_later_writes_of_the_drill(world: Simulation) -> None:
+    start_production(world)
+    production_id = cluster_id(world)
+    drill(world)
+    candidates = request(world, "EtcdRestore", FROM_SCHEDULE)
+    request(world, "EtcdRestore", candidate_of(world, candidates, production_id))
+    continue_production(world)
+    assert len(recover_from_total_loss(world, "EtcdCluster", FROM_STORE)) == 2
+
+
+@pytest.mark.slow
+def test_choice_does_not_cover_a_later_drill(world: Simulation) -> None:
+    choose_production(world, "EtcdCluster")
+    write_and_store(world)
+    drill(world)
+    continue_production(world)
+    assert len(recover_from_total_loss(world, "EtcdCluster", FROM_STORE)) == 2
+
+
+@as_restore_and_bootstrap
+@pytest.mark.slow
+def test_choice_that_stays_in_git_does_not_cover_what_followed_it(world: Simulation, kind: Kind) -> None:
+    chosen = choose_production(world, kind)
+    expected, lost_id = write_and_store(world), cluster_id(world)
+    recover_from_total_loss(world, kind, chosen)
+    write_and_store(world, 1)
+    request(world, "EtcdRestore", candidate_of(world, request(world, "EtcdRestore", FROM_SCHEDULE), lost_id))
+    assert world.keys("a") == expected
+
+
+@pytest.mark.slow
+def test_accepted_backup_is_a_choice_that_survives_the_next_loss(world: Simulation) -> None:
+    start_production(world)
+    drill(world)
+    continue_production(world)
+    world.wait_for_scheduled_backups(1)
+    world.user.accept_last_backup("a")
+    world.wait_for_scheduled_backups(1)
+    expected = world.keys("a")
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_STORE) == []
+    assert world.keys("a") == expected
+
+
+# --- Objects vanish from the store
+
+
+def lose_last_base(world: Simulation, files: str) -> str:
+    manifest = world.bucket.history[-1].manifest
+    names = {"data": [manifest.data_name], "manifest": [manifest_name(manifest.name)]}
+    world.bucket.lose(*names.get(files, [*names["data"], *names["manifest"]]))
+    return manifest.name
+
+
+@pytest.mark.parametrize("files", ["both", "data", "manifest"])
+@pytest.mark.sampled(every=3)
+def test_window_without_a_base_gets_a_new_one(world: Simulation, files: str) -> None:
+    start_production(world)
+    write_and_store(world)
+    lost_at = world.now
+    lose_last_base(world, files)
+    world.run(25, seconds=40)
+    (window,) = world.status(*SCHEDULE)["recoveryWindows"]
+    assert window["start"] > lost_at.isoformat()
+    expected = write_and_store(world)
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+    assert world.keys("a") == expected
+
+
+@pytest.mark.parametrize("files", ["both", "data", "manifest"])
+@as_restore_and_bootstrap
+@pytest.mark.slow
+def test_segments_bridge_a_lost_base(world: Simulation, kind: Kind, files: str) -> None:
+    start_production(world)
+    world.wait_for_scheduled_backups(1)
+    expected = write_and_store(world)
+    lose_last_base(world, files)
+    assert recover_from_total_loss(world, kind, FROM_STORE) == []
+    assert world.keys("a") == expected
+
+
+@pytest.mark.parametrize("files", ["data", "manifest"])
+@in_both_places
+@pytest.mark.slow
+def test_remains_of_the_last_snapshot_are_not_skipped(world: Simulation, place: Manifest, files: str) -> None:
+    start_production(world, is_recorded=False)
+    expected = world.keys("a")
+    write_and_store(world)
+    lose_last_base(world, files)
+    (nearest,) = recover_from_total_loss(world, "EtcdCluster", place)
+    request(world, "EtcdCluster", nearest)
+    assert world.keys("a") == expected
+
+
+@pytest.mark.parametrize("kind", ["EtcdRestore", "EtcdCluster"])
+@pytest.mark.slow
+def test_lost_segment_is_not_skipped(world: Simulation, kind: Kind) -> None:
+    start_production(world)
+    expected, earlier = write_and_store(world), set(world.bucket.segment_names())
+    write_and_store(world)
+    world.bucket.lose(*set(world.bucket.segment_names()) - earlier)
+    write_and_store(world)
+    (nearest,) = recover_from_total_loss(world, kind, FROM_SCHEDULE)
+    request(world, kind, nearest)
+    assert world.keys("a") == expected

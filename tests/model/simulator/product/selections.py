@@ -1,0 +1,183 @@
+"""Two invariants of every selection, checked against the true `Timelines`.
+
+1. A restore to the latest has every write that the store still has of the current timeline. Otherwise it refuses, and
+   names the candidates.
+2. Ordinary use causes no refusal. That includes restores of the cluster's own backups, rollbacks and recoveries.
+"""
+
+import re
+from collections.abc import Iterator
+from datetime import timedelta
+
+from etcd_operator.core.continuous.windows import Target
+from model.simulator.product.downloads import Selection
+from model.simulator.product.timelines import Holdings, Point, Timeline
+from model.simulator.product.world import ProductWorld, cluster_of
+
+#: Members start this soon after the operator has dated their cutover, unless a fault delays them.
+_CUTOVER_TIME = timedelta(seconds=5)
+_CANDIDATE = re.compile(r"--from (\S+) --to (\d+)|from\.name (\S+) and from\.revision (\d+)")
+#: A refusal says this if it had no room for all candidates.
+_MORE_CANDIDATES = re.compile(r"To see \d+ more")
+
+
+def candidates_in(message: str) -> list[tuple[str, int]]:
+    """Return the name and the revision of each candidate that a refusal prints."""
+    return [(match[1] or match[3], int(match[2] or match[4])) for match in _CANDIDATE.finditer(message)]
+
+
+class SelectionCheck:
+    """Judges one selection, at the moment at which its pod has read the store."""
+
+    def __init__(self, world: ProductWorld, selected: Selection) -> None:
+        self._world = world
+        self._selected = selected
+        self._holdings = Holdings(world.bucket)
+        self._cluster = selected.query.cluster.key.partition("/")[2]
+        #: A schedule means only the data of its own cluster.
+        self._only = self._cluster if selected.query.schedule else ""
+        self._timelines = [item for item in world.timelines.by_id.values() if self._only in ("", item.cluster)]
+        self._live_id = world.status("EtcdCluster", self._cluster).get("bootstrap", {}).get("clusterID", "")
+
+    @property
+    def _is_latest(self) -> bool:
+        """Whether the source has no point, and the operator can still use the result of this pod."""
+        query = self._selected.query
+        has_started = self._live_id == "" or self._live_id in self._world.timelines.by_id
+        return not query.name and query.target == Target() and query.cluster.cluster_id == self._live_id and has_started
+
+    # --- Invariant 1
+
+    def find_lost_writes(self) -> str:
+        """Return how the selection of the latest point loses writes unnoticed, or ""."""
+        current = self._current(site=0)
+        if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
+            return ""
+        if self._selected.refusal:
+            return self._find_missing_candidate(expected)
+        actual = self._point_of(self._selected.backup, self._selected.revision)
+        if not any(self._is_latest_of(timeline, actual) for timeline in (current, *self._successors(current))):
+            return f"the latest point is {expected} for {current}, but {actual} was selected"
+        forgotten = [item for item in self._timelines if item is not current and self._is_forgotten(item, current)]
+        return f"{actual} was selected, although nobody gave up {forgotten}" if forgotten else ""
+
+    def _current(self, site: int) -> Timeline | None:
+        """Return the last timeline of the cluster that the store or Kubernetes knows, unless it has no data at all."""
+        for timeline in reversed(self._timelines):
+            is_known = self._holdings.shows(timeline) or timeline.cluster_id == self._live_id
+            if (timeline.site, timeline.cluster) == (site, self._cluster) and is_known:
+                is_wanted = timeline.is_restored or timeline.cluster_id in self._world.timelines.accepted
+                if is_wanted or self._holdings.has_data(timeline):
+                    return timeline
+        return None
+
+    def _last_point(self, timeline: Timeline) -> Point | None:
+        return self._holdings.last_point(timeline, self._only)
+
+    def _point_of(self, backup: str, revision: int) -> Point | None:
+        stored = self._world.bucket.backups.get(backup)
+        timeline = self._world.timelines.by_id.get(stored.manifest.cluster_id) if stored else None
+        return Point(timeline, revision) if timeline else None
+
+    def _is_latest_of(self, timeline: Timeline, point: Point | None) -> bool:
+        """Whether the point has all stored writes of the timeline, and none that a restore has undone."""
+        expected = self._last_point(timeline)
+        if point is None or expected is None:
+            return False
+        for ancestor, limit in timeline.ancestry():
+            # A copy that has stored nothing of its own follows the original.
+            is_copy = (ancestor.site, ancestor.cluster) != (timeline.site, timeline.cluster)
+            if point.timeline is ancestor and (point.revision <= limit or is_copy):
+                return ancestor is not expected.timeline or point.revision >= expected.revision
+            if ancestor is expected.timeline:
+                break
+        return False
+
+    def _successors(self, current: Timeline) -> Iterator[Timeline]:
+        """Yield what other sites made of a timeline that had stopped. No store can tell that from a failover."""
+        last_time = max(self._holdings.last_time(timeline) for timeline, _ in current.ancestry())
+        for site in {timeline.site for timeline in self._timelines} - {0}:
+            if (other := self._current(site)) and current.cluster_id != self._live_id:
+                first = min((item for item, _ in other.ancestry() if item.site == site), key=lambda i: i.started_at)
+                if first.parent in current.predecessors() and last_time <= first.started_at:
+                    yield other
+
+    def _is_forgotten(self, earlier: Timeline, current: Timeline) -> bool:
+        """Whether the cluster was created again without this data, and nothing that the user did refers to it."""
+        if (earlier.site, earlier.cluster) != (0, self._cluster) or not self._holdings.has_data(earlier):
+            return False
+        timelines = self._world.timelines
+        choices = [*(item.chosen_at for item in self._timelines), *timelines.accepted.values()]
+        is_left = any(earlier in (item.parent, item.replaced) for item in timelines.by_id.values())
+        return not is_left and not any(time and time >= earlier.started_at for time in choices)
+
+    def _find_missing_candidate(self, expected: Point) -> str:
+        message = self._selected.refusal
+        points = [self._point_of(*candidate) for candidate in candidates_in(message)]
+        if not self._holdings.bases_for(expected) or _MORE_CANDIDATES.search(message):
+            return ""
+        if self._world.bucket.has_lost_objects:
+            return "" if points else f"the refusal names no candidate, although {expected} can be restored: {message}"
+        is_named = any(
+            point and point.timeline is expected.timeline and point.revision >= expected.revision for point in points
+        )
+        return "" if is_named else f"the refusal does not name {expected}: {message}"
+
+    # --- Invariant 2
+
+    def find_needless_refusal(self) -> str:
+        """Return the refusal if nothing out of the ordinary has happened, or ""."""
+        query, message = self._selected.query, self._selected.refusal
+        if not message or self._world.bucket.has_lost_objects:
+            return ""
+        if query.name and query.target.revision:
+            point = self._point_of(query.name, query.target.revision)
+            bases = self._holdings.bases_for(point) if point and self._only in ("", cluster_of(query.name)) else []
+            return message if any(base.manifest.name == query.name for base in bases) else ""
+        current = self._current(site=0)
+        if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
+            return ""
+        is_extraordinary = (
+            not self._holdings.bases_for(expected)
+            or self._has_unrecorded_writes(current, expected)
+            or self._is_empty_beside_data(current)
+            or self._may_be_held(current, expected)
+            or any(self._is_rival(timeline, current) for timeline in self._timelines)
+        )
+        return "" if is_extraordinary else message
+
+    def _has_unrecorded_writes(self, current: Timeline, expected: Point) -> bool:
+        """Whether a segment without writes shows a later revision, as after a compaction behind the recorder."""
+        limit = dict(current.ancestry())[expected.timeline]
+        return min(self._holdings.last_seen_revision(expected.timeline), limit) > expected.revision
+
+    def _is_empty_beside_data(self, current: Timeline) -> bool:
+        """Whether the cluster went back to a time when it was created again, and had no keys."""
+        has_data = self._holdings.has_data
+        return not any(has_data(item) for item, _ in current.ancestry()) and any(map(has_data, self._timelines))
+
+    def _may_be_held(self, current: Timeline, expected: Point) -> bool:
+        """Whether a client has deleted keys that a backup has, or whether that is unknown."""
+        keys = expected.timeline.keys_at(expected.revision)
+        return any(
+            backup.manifest.key_ages is None or not backup.keys <= keys or (not backup.keys and has_deletions)
+            for timeline, limit in current.ancestry()
+            for has_deletions in [any(entry.startswith("delete") for _, entry in timeline.log)]
+            for backup in self._holdings.backups(timeline)
+            if backup.manifest.revision <= limit
+        )
+
+    def _is_rival(self, other: Timeline, current: Timeline) -> bool:
+        """Whether the store has data that nothing on the way to the current timeline has superseded."""
+        is_stored = self._holdings.has_data(other) or (other.is_restored and self._holdings.shows(other))
+        if other is current or not is_stored:
+            return False
+        if other.cluster != self._cluster and other not in current.predecessors():
+            return True
+        last_time = self._holdings.last_time(other)
+        return other.cluster_id == self._live_id or not any(
+            later.replaced is other
+            or (later.parent is other and last_time <= later.started_at - _CUTOVER_TIME)
+            or (later.chosen_at and later.cluster == other.cluster and last_time <= later.chosen_at)
+            for later in current.predecessors() - {other}
+        )

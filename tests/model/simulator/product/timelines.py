@@ -1,0 +1,148 @@
+"""The true history of every etcd cluster ID, and what the store really has of it.
+
+Nothing here reads a restore history or calls `core.catalog`, so a fault in either cannot hide itself.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from etcd_operator.core.continuous.segments import Span, cluster_id_of, from_milliseconds
+from etcd_operator.core.kube.timestamps import parse_timestamp
+from model.simulator.applied import live_puts
+from model.simulator.product.backup_store import ObjectStore, StoredBackup
+
+_NEVER = datetime.min.replace(tzinfo=UTC)
+
+
+@dataclass(kw_only=True, eq=False)
+class Timeline:
+    """One etcd cluster ID that has run.
+
+    Attributes:
+        site: The number of its Kubernetes cluster. Production is 0.
+        cluster_uid: The UID of the EtcdCluster that started it.
+        is_restored: It started with data. `parent` is None if that came from outside the simulation.
+        fork_revision: The parent's revision in that data. None if it was taken from the parent's volumes.
+        replaced: The timeline whose members were switched to this one.
+        chosen_at: When the user preferred it to all other histories, having seen them.
+        log: The committed entries. The first one has the revision `revision_offset + 1`.
+    """
+
+    cluster_id: str
+    cluster: str
+    site: int
+    cluster_uid: str
+    started_at: datetime
+    is_restored: bool
+    parent: "Timeline | None"
+    fork_revision: int | None
+    replaced: "Timeline | None"
+    chosen_at: datetime | None
+    revision_offset: int
+    log: list[tuple[int, str]] = field(default_factory=list, repr=False)
+
+    def __repr__(self) -> str:
+        return f"timeline {self.cluster_id} of {self.cluster} in site {self.site}"
+
+    def keys_at(self, revision: int) -> frozenset[str]:
+        return frozenset(entry.removeprefix("put ") for entry in live_puts(self.log[: revision - self.revision_offset]))
+
+    def ancestry(self) -> Iterator[tuple["Timeline", float]]:
+        """Yield this timeline and those that its data comes from, each with the last revision that it has of them."""
+        timeline: Timeline | None = self
+        limit = float("inf")
+        while timeline:
+            yield timeline, limit
+            limit = float("inf") if timeline.fork_revision is None else timeline.fork_revision
+            timeline = timeline.parent
+
+    def predecessors(self) -> set["Timeline"]:
+        """Return this timeline, and all that it has continued or replaced, also indirectly."""
+        found, pending = set[Timeline](), [self]
+        while pending:
+            if (timeline := pending.pop()) not in found:
+                found.add(timeline)
+                pending += filter(None, (timeline.parent, timeline.replaced))
+        return found
+
+
+class Point(NamedTuple):
+    timeline: Timeline
+    revision: int
+
+
+@dataclass
+class Timelines:
+    """The timelines of all Kubernetes clusters that share the store."""
+
+    #: In the order of their start.
+    by_id: dict[str, Timeline] = field(default_factory=dict)
+    #: By cluster, etcd cluster ID and revision, when the user first asked for that point with a name and a revision.
+    choices: dict[tuple[str, str, int], datetime] = field(default_factory=dict)
+    #: By etcd cluster ID, the time of the last backup that the user accepted in place of all earlier ones.
+    accepted: dict[str, datetime] = field(default_factory=dict)
+
+
+class Holdings:
+    """The intact backups and segments that the store has now."""
+
+    def __init__(self, bucket: ObjectStore) -> None:
+        self._backups = list(bucket.intact_backups())
+        self._spans = sorted(bucket.intact_spans(), key=lambda span: span.first_revision)
+
+    def backups(self, timeline: Timeline) -> list[StoredBackup]:
+        return [backup for backup in self._backups if backup.manifest.cluster_id == timeline.cluster_id]
+
+    def _all_spans(self, timeline: Timeline) -> list[Span]:
+        return [span for span in self._spans if cluster_id_of(span.timeline) == timeline.cluster_id]
+
+    def _writes(self, timeline: Timeline) -> list[Span]:
+        return [span for span in self._all_spans(timeline) if span.first_revision <= span.last_revision]
+
+    def shows(self, timeline: Timeline) -> bool:
+        """Whether anything in the store shows that the timeline has served."""
+        return bool(self.backups(timeline) or self._writes(timeline))
+
+    def has_data(self, timeline: Timeline) -> bool:
+        """Whether the store has a key or a write of the timeline, other than in a safety snapshot."""
+        regular = (backup for backup in self.backups(timeline) if not backup.manifest.safety_snapshot)
+        return any(backup.keys for backup in regular) or bool(self._writes(timeline))
+
+    def last_time(self, timeline: Timeline) -> datetime:
+        """Return the last time at which the store shows the timeline alive."""
+        times = [parse_timestamp(backup.manifest.started_at) for backup in self.backups(timeline)]
+        return max([_NEVER, *times, *(from_milliseconds(span.until_ms) for span in self._all_spans(timeline))])
+
+    def last_seen_revision(self, timeline: Timeline) -> int:
+        return max((span.last_revision for span in self._all_spans(timeline)), default=0)
+
+    def last_point(self, timeline: Timeline, cluster: str = "") -> Point | None:
+        """Return the last of the timeline's writes that the store has, even if no replay can reach it.
+
+        A safety snapshot of the timeline itself is left out, because it has data that the user asked to replace.
+        With `cluster`, only the files of that EtcdCluster count.
+        """
+        for ancestor, limit in timeline.ancestry():
+            if cluster not in ("", ancestor.cluster):
+                break
+            manifests = (backup.manifest for backup in self.backups(ancestor))
+            revisions = [item.revision for item in manifests if ancestor is not timeline or not item.safety_snapshot]
+            revisions += (
+                int(min(span.last_revision, limit)) for span in self._writes(ancestor) if span.first_revision <= limit
+            )
+            if included := [revision for revision in revisions if revision <= limit]:
+                return Point(ancestor, max(included))
+        return None
+
+    def bases_for(self, point: Point) -> list[StoredBackup]:
+        """Return the backups from which a replay reaches the point."""
+        bases = []
+        for backup in self.backups(point.timeline):
+            reached = backup.manifest.revision
+            for span in self._writes(point.timeline):
+                reached = max(reached, span.last_revision) if span.first_revision <= reached + 1 else reached
+            if backup.manifest.revision <= point.revision <= reached:
+                bases.append(backup)
+        return bases
