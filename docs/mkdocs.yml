@@ -54,6 +54,7 @@ nav:
           - how-to/bind-hosted.md
           - how-to/schedule-backups.md
           - how-to/restore.md
+          - how-to/recover-disaster.md
           - how-to/upgrade-etcd.md
       - Install:
           - how-to/install.md
@@ -94,7 +95,6 @@ nav:
           - how-to/encrypt-backups.md
           - how-to/point-in-time-recovery.md
           - how-to/undelete.md
-          - how-to/roll-back.md
           - how-to/restore-new-cluster.md
           - how-to/import-snapshot.md
           - how-to/recover-quorum.md
