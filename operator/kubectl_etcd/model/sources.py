@@ -173,7 +173,8 @@ def preview_point(catalog: Catalog, query: Query, place: Place, cluster: EtcdClu
             return f"{point.message} The restore waits for it, for up to five minutes."
         raise CommandError(f"Nothing was restored from {store_url(place.store)}. {point.message}")
     base = point.base
-    if not (query.schedule or query.name or is_related(base.cluster_key, base.cluster_id, cluster)):
+    is_named = bool(query.schedule or query.name)
+    if not (is_named or cluster.status.empty or is_related(base.cluster_key, base.cluster_id, cluster)):
         raise CommandError(
             f"Backup {base.name} is from {base.cluster_key}, and unrelated to the data of EtcdCluster "
             f"{cluster.metadata.name}. Check the store's prefix or path. To use that data, run "

@@ -145,6 +145,12 @@ def test_data_of_another_cluster_must_be_named() -> None:
     assert isinstance(preview(found, place=place, name="b", target=Target(revision=100)), Point)
 
 
+def test_empty_cluster_accepts_the_data_of_another_cluster() -> None:
+    found, place = Catalog(backups=(stored("b", cluster="z"),)), Place(store=PLACE.store)
+    query = inventory().query(place, "a", COMMAND)
+    assert isinstance(preview_point(found, query, place, cluster(empty=True), NOW), Point)
+
+
 def test_time_that_is_not_stored_yet_is_left_to_the_operator() -> None:
     assert "has not stored that time yet" in str(preview(catalog(), target=Target(time=NOW - timedelta(seconds=5))))
 
