@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from datetime import timedelta
 
 from model.simulator.etcd import Data
-from model.simulator.product.world import CLUSTERS, TENANTS, ProductWorld
+from model.simulator.product.world import CLUSTERS, TENANTS, ProductWorld, cluster_of
 
 
 class Faults:
@@ -79,8 +79,9 @@ class Faults:
     def lose_all_objects(self) -> None:
         """Lose the Kubernetes cluster with its volumes. No finalizer runs. Only the store and the manifests remain."""
         world, ledger = self._world, self._world.ledger
+        # A tenant's old etcd keeps running, as it does when its namespace is deleted.
         for raw in (raw for namespace in {*CLUSTERS.values(), *TENANTS} for raw in world.store.contents(namespace)):
-            if raw["kind"] == "Pod":
+            if raw["kind"] == "Pod" and cluster_of(raw["metadata"]["name"]) in CLUSTERS:
                 world.etcd.stop(raw["metadata"]["name"])
             world.store.remove(raw)
         world.operator.restart()
