@@ -232,6 +232,17 @@ def stuck(seconds: float) -> Observation:
     return observed
 
 
+@pytest.mark.parametrize(("members", "is_ready", "is_stuck"), [(1, False, True), (1, True, False), (3, False, False)])
+def test_silent_bootstrap_restarts_only_if_the_network_cannot_be_the_cause(
+    members: int, is_ready: bool, is_stuck: bool
+) -> None:
+    observed = observation(recorded=False, members=members)
+    running = {"running": {"startedAt": (NOW - timedelta(seconds=31)).isoformat()}}
+    for member in observed.answers:
+        observed = with_pod(with_answer(observed, member, no_response()), member, state=running, ready=is_ready)
+    assert (plan_for(observed).rule == "restart_stuck_bootstrap") == is_stuck
+
+
 def test_leaderless_bootstrap_restarts_after_timeout() -> None:
     assert plan_for(stuck(29)).rule == "wait_for_bootstrap"
     assert plan_for(stuck(31)).rule == "restart_stuck_bootstrap"

@@ -13,6 +13,8 @@ from etcd_operator.controllers.cluster.operations.common.steps import Delete, Pl
 from etcd_operator.controllers.cluster.state.applied.cluster import applied_for_new_bootstrap
 from etcd_operator.controllers.cluster.state.applied.rendering import applied_spec_json, is_rendering_outdated
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.diagnosis import has_been_ready
+from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.etcd.model import hex_id
@@ -163,10 +165,20 @@ def _has_election_timed_out(state: ClusterState) -> bool:
     latest: datetime | None = None
     for member in state.membership.members:
         started_at = member.started_at(state.observed.at)
-        if started_at is None or member.report is None or member.report.leader_id:
+        if started_at is None or not _has_no_leader(state, member):
             return False
         latest = max(latest or started_at, started_at)
     return latest is not None and state.observed.at - latest > FIRST_ELECTION_TIMEOUT
+
+
+def _has_no_leader(state: ClusterState, member: MemberState) -> bool:
+    """etcd answers no request until it has had a leader. If it has peers, the network could cause that too."""
+    if member.report is not None:
+        return not member.report.leader_id
+    pod = member.active_pod
+    if pod is None or len(state.membership.members) > 1 or member.placement.is_unavailable:
+        return False
+    return pod.container("etcd").started and not has_been_ready(pod)
 
 
 def select_initial_data(state: ClusterState) -> Plan | None:
