@@ -14,7 +14,7 @@ from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences
 from kubectl_etcd.model.arguments import ChangeOptions
-from kubectl_etcd.model.members import newest_member
+from kubectl_etcd.model.members import advised_recovery, newest_member
 from kubectl_etcd.model.progress import OperationError, Progress, recovery_progress
 
 
@@ -27,12 +27,15 @@ def recover_quorum(
     if member and member not in members:
         raise CommandError(f"EtcdCluster {name} has no member {member}. The members are {', '.join(members)}.")
     if any(entry.name == member and entry.reason == Reason.DATA_MISSING for entry in cluster.status.members):
-        raise CommandError(f"Member {member} has no data. Omit --from to use the member with the newest data.")
+        raise CommandError(f"Member {member} has no data. Use kubectl etcd status to see which member has.")
     try:
         reports = member_reports(kubectl, cluster)
     except CommandError as error:
         if not member:
-            raise CommandError(sentences(str(error), "Choose a member with --from, or restore a backup.")) from None
+            advice = "Choose a member with --from and add --accept-data-loss, or restore a backup."
+            if command := advised_recovery(cluster):
+                advice = f"The status advises 'kubectl {command}', and says what may be lost."
+            raise CommandError(sentences(str(error), advice)) from None
         terminal.note(f"Warning: {error}")
         reports = {}
     source = member or newest_member(reports)

@@ -11,6 +11,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
 from etcd_operator.core.etcd.fence import is_fence
+from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -19,11 +20,18 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import private_file
 from kubectl_etcd.model.members import corrupt_member_ids, newest_member
 
+_NO_QUORUM_HINT = (
+    "A member that restarted without a quorum cannot send a snapshot. Use kubectl etcd status to see how to continue."
+)
+
 
 def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None, force: bool) -> None:
     with private_file(path, force=force) as file:
         cluster = objects.get(kubectl, EtcdCluster, name)
-        reports = member_reports(kubectl, cluster, member)
+        try:
+            reports = member_reports(kubectl, cluster, member)
+        except CommandError as error:
+            raise CommandError(sentences(str(error), _NO_QUORUM_HINT if cluster.status.quorum_lost else "")) from None
         source = newest_member(reports)
         if not reports[source].leader_id:
             terminal.note(f"Warning: Member {source} has no leader. The snapshot may lack the latest writes.")

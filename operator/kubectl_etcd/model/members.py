@@ -71,6 +71,13 @@ def newest_member(reports: Mapping[str, MemberReport]) -> str:
     return max(reports, key=lambda name: (reports[name].member_id not in corrupt, reports[name].raft_index))
 
 
+def advised_recovery(cluster: EtcdCluster) -> str | None:
+    """Return the arguments of kubectl for the recovery that the status advises, if it needs --accept-data-loss."""
+    name, message = cluster.metadata.name, cluster.status.message or ""
+    commands = (f"etcd recover {name} --from {member.name} --accept-data-loss" for member in cluster.status.members)
+    return next((command for command in commands if command in message), None)
+
+
 def cluster_of_member(member: str) -> str:
     """Return the name of the member's EtcdCluster. Raises `CommandError` if `member` cannot be a member's name."""
     cluster, _, ordinal = member.rpartition("-")

@@ -15,7 +15,7 @@ from etcd_operator.core.kube.conditions import STALE_REASONS, as_json, find_cond
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
-from kubectl_etcd.model.members import CONTAINER, is_hibernated
+from kubectl_etcd.model.members import CONTAINER, advised_recovery, is_hibernated
 from kubectl_etcd.model.sources import bootstrap_patch, prefer_recording
 
 _NORMAL_REASONS = (Reason.QUORUM_HEALTHY, Reason.RECONCILED, Reason.ALL_HEALTHY, Reason.TEMPLATES_CURRENT)
@@ -229,11 +229,13 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
         return
     if Reason.VOLUME_FAILED in reasons:
         return  # The data may be intact, and the status says how to repair the volume.
-    if Reason.NO_LEADER in reasons:
-        yield "Only if the failed members cannot return, recover from a survivor", f"etcd recover {name} --wait"
+    if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover {name}"):
+        yield "Only if the failed members cannot return, recover from a survivor", f"{command} --wait"
     # A schedule's store can have backups even if all EtcdBackups were lost.
     if overview.schedules or latest_backup(overview.backups or ()):
-        yield "Only if the data of all members is lost, restore a backup", f"etcd restore {name} --latest --wait"
+        # A restore waits for its safety snapshot unless a member responds, or all volumes are empty.
+        flag = "" if Reason.NO_LEADER in reasons or reasons == {Reason.DATA_MISSING} else " --no-safety-snapshot"
+        yield "Only if the data of all members is lost, restore a backup", f"etcd restore {name} --latest{flag} --wait"
 
 
 def as_document(overview: Overview) -> Manifest:

@@ -1,11 +1,13 @@
 """Permanent quorum loss is reported. Quorum recovery runs only when a user requests it, and only once."""
 
+import re
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
 import pytest
 
+from devtools.plugin import Plugin
 from e2e.framework.cluster import Cluster, Etcd, KubectlError, kill_operator, suspend_operator
 from e2e.framework.members import RECOVERY_TIMEOUT_SECONDS, destroy_volumes, list_directories
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION
@@ -72,7 +74,7 @@ def test_each_quorum_loss_needs_a_new_request_which_survives_an_operator_crash(e
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
     destroy_volumes(etcd, "a-0", "a-1")
-    etcd.wait_condition("QuorumLost", "a-0", "a-1", "are permanently lost, set spec.recovery.forceFrom: a-2")
+    etcd.wait_condition("QuorumLost", "a-0", "a-1", "kubectl etcd recover a --from a-2 -n")
     first = etcd.wait_status(lambda current: "quorumLost" in current, what="the quorum loss is reported")["quorumLost"]
     wait_crash_loop(etcd, "a-0")
     assert not {"RecoveringQuorum", "AddingMember", "RemovingMember"} & etcd.event_reasons()
@@ -116,6 +118,37 @@ def test_quorum_recovery_compares_logs_of_two_survivors(etcd: Etcd) -> None:
     source = etcd.status()["recovery"]["forceFrom"]
     assert source in ("a-3", "a-4")
     check_recovered(etcd, source, before, cluster_id)
+
+
+def test_command_in_the_status_recovers_from_a_power_cut(etcd: Etcd, local: LocalCluster) -> None:
+    """All members die, and two of them come back with a database that is older than their log."""
+    etcd.create(options={"snapshotCount": 5})
+    before, cluster_id = etcd.member_ids(), etcd.status()["clusterID"]
+
+    def run(member: str, script: str) -> None:
+        node, container = etcd.container(member)
+        signal = f'signal() {{ ctr -n k8s.io tasks kill -s "$1" {container}; }}'
+        result = local.exec(node, ["sh", "-ec", f"{signal}; cd {etcd.volume_folder(member)}/*/member/snap; {script}"])
+        assert result.returncode == 0, result
+
+    for member in ("a-0", "a-2"):
+        run(member, "cp db ../../old-db")
+    for number in range(20):
+        etcd.call_member("a-1", partial(put, f"key-{number}"))
+    etcd.put("kept", "yes")
+    assert etcd.read_from("a-1", "kept") == "yes"
+    for member in ("a-0", "a-2"):
+        run(member, "mv ../../old-db db; signal SIGKILL")
+    run("a-1", "signal SIGKILL")
+
+    message = etcd.wait_condition("QuorumLost", "It is unknown whether a-1 has all acknowledged writes", timeout=120)
+    (command,) = re.findall(r"'kubectl etcd (recover [^']+)'", message)
+    assert command == f"recover a --from a-1 --accept-data-loss -n {etcd.namespace}"
+    Plugin(etcd.cluster.kubeconfig, etcd.namespace).run(*command.split(), "--yes", "--wait")
+    etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
+    assert etcd.status()["clusterID"] != cluster_id
+    for member in before:
+        assert etcd.read_from(member, "key-19") == etcd.read_from(member, "kept") == "yes"
 
 
 @pytest.fixture

@@ -20,10 +20,11 @@ from etcd_operator.agent.datadir.wal import Kind, Log, frame
 from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import recovery_pod
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.core.etcd.config import recovery_file
-from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.protobuf import encode_fields
-from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd
+from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd, until
 from support.builders import NAMES, make_applied
 
 #: Number of acknowledged writes before the first member is killed, and before the others are killed.
@@ -102,6 +103,37 @@ async def read_keys(etcd: LocalEtcd, member: MemberProcess) -> set[bytes]:
                 assert member.process is not None
                 assert member.process.returncode is None, member.last_log()
                 await asyncio.sleep(0.05)
+
+
+@pytest.mark.merge
+@pytest.mark.parametrize("version", VERSIONS)
+async def test_intact_member_is_silent_after_a_power_cut_but_has_every_write(tmp_path: Path, version: str) -> None:
+    options = replace(FAST_ELECTION_OPTIONS, snapshot_count=20)
+    async with local_etcd(tmp_path, version) as etcd:
+        await etcd.bootstrap(3, options=options)
+        intact = etcd.members[await etcd.leader()]
+        old, without_log = (member for member in etcd.members.values() if member is not intact)
+        database = old.folder / "i1/member/snap/db"
+        old_content = database.read_bytes()
+        writers = Writers(etcd)
+        await writers.write([intact.name], until=INITIAL_WRITES, then_kill=list(etcd.members))
+        for member in etcd.members.values():
+            await member.exit_code()
+            member.write(etcd.tls, initial_cluster={member.name: member.peer_url}, state="existing", options=options)
+        database.write_bytes(old_content)
+        shutil.rmtree(without_log.folder / "i1/member/wal")
+
+        await asyncio.gather(*(member.start() for member in etcd.members.values()))
+        for member, kind in ((old, FailureKind.CORRUPT), (without_log, FailureKind.BOOTSTRAP_GUARD)):
+            code = await member.exit_code()
+            assert diagnose_exit(member.last_log(), code).kind == kind
+        await until(lambda: intact.log.read_text().count("newRaft") == 2, within=20)
+        with pytest.raises(EtcdError) as error:
+            await etcd.client.status(etcd.endpoint(intact.name), timeout=3)
+        assert error.value.kind == ErrorKind.TIMEOUT
+        await intact.stop()
+        recovered = await start_recovered_member(etcd, intact, "recovered")
+        assert await read_keys(etcd, recovered) >= writers.acknowledged
 
 
 @pytest.mark.parametrize("version", VERSIONS)

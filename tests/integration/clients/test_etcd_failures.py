@@ -132,6 +132,20 @@ async def test_empty_wal_is_classified_as_corrupt(one: LocalEtcd) -> None:
     assert await start_and_classify_failure(member) == (FailureKind.CORRUPT, "the write-ahead log is empty")
 
 
+@pytest.mark.parametrize("has_gap", [False, True])
+async def test_missing_wal_file_is_classified_as_corrupt(one: LocalEtcd, has_gap: bool) -> None:
+    member = one.members["m0"]
+    (log,) = (member.folder / "i1/member/wal").glob("*.wal")
+    if has_gap:
+        shutil.copy(log, log.with_name("0000000000000001-0000000000000000.wal"))
+        log.with_name("0000000000000003-0000000000001000.wal").touch()
+        log.unlink()
+    else:
+        log.rename(log.with_name("0000000000000003-0000000000001000.wal"))
+    kind, message = await start_and_classify_failure(member)
+    assert kind == FailureKind.CORRUPT, message
+
+
 async def test_inaccessible_data_is_neither_corrupt_nor_missing(one: LocalEtcd) -> None:
     member = one.members["m0"]
     (log,) = (member.folder / "i1/member/wal").glob("*.wal")

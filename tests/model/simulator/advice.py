@@ -10,11 +10,18 @@ _VERBS = (
 )
 #: A sentence or a clause that tells the user to change something.
 _NEXT_STEP = re.compile(rf"(?:^|[.,;] (?:and |or |then )?)(?:{_VERBS})\b", re.IGNORECASE | re.MULTILINE)
+_RECOVER_COMMAND = re.compile(r"'kubectl etcd recover \S+ --from (\S+)( --accept-data-loss)? -n \S+'")
 
 
 def messages_of(raw: Manifest) -> str:
     """Return the messages of the object's conditions, one on each line."""
     return "\n".join(condition.message for condition in KubeObject(raw).conditions)
+
+
+def advised_recovery(raw: Manifest) -> Manifest | None:
+    """Return the `spec.recovery` that the command in the status would set, or None if there is no such command."""
+    match = _RECOVER_COMMAND.search(messages_of(raw))
+    return {"forceFrom": match[1], "acceptDataLoss": bool(match[2])} if match else None
 
 
 def names_next_step(raw: Manifest) -> bool:

@@ -166,6 +166,8 @@ class Process:
     snapshot_count: int = 10000
     #: Whether it has published itself since it started; only 3.5 and older do that at each start.
     published: bool = False
+    #: Whether it has had a leader since it started. Until then, it accepts connections but answers no client.
+    has_had_leader: bool = False
     #: Whether it listens only on the loopback interface, for quorum recovery.
     loopback_only: bool = False
     frozen: bool = False
@@ -391,6 +393,7 @@ class Etcd:
             if leader := self.leaders.get(cluster):
                 self.replicate(leader)
                 for member in self.followers(leader):
+                    member.has_had_leader = True
                     self._publish(leader, member)
                     member.data.storage = member.data.applied.version
                 self._agree_on_version(leader)
@@ -575,7 +578,7 @@ class Etcd:
         )
         if process is None or process.loopback_only:
             raise EtcdError(ErrorKind.REFUSED, "connection refused")
-        if process.frozen:
+        if process.frozen or not process.has_had_leader:
             raise EtcdError(ErrorKind.TIMEOUT, "no answer")
         if (identity := endpoint.tls) is not None and not (
             is_trusted(identity.cert or b"", process.trusts_clients_of)
@@ -618,8 +621,7 @@ class Etcd:
     def report(self, process: Process) -> MemberReport:
         """Return the response to a Status request, or raise `EtcdError`."""
         leader, data = self.leader_of(process), process.data
-        # A member serves no clients until it has had a leader. An only member needs no address to become one.
-        if process.stalled or (process.lacks_addresses and leader is None):
+        if process.stalled:
             raise EtcdError(ErrorKind.TIMEOUT, "no answer")
         downgrade = None if writes_v2_entries(process.version) else data.applied.downgrade
         return MemberReport(

@@ -155,6 +155,23 @@ def test_restore_is_suggested_although_the_etcdbackups_were_lost() -> None:
     assert "kubectl etcd restore a --latest --wait" in text
 
 
+@pytest.mark.parametrize("last_member", ["HealthCheckFailed", "NoLeader"])
+def test_quorum_loss_repeats_the_recovery_that_the_operator_advises(last_member: str) -> None:
+    command = "kubectl etcd recover a --from a-2 --accept-data-loss"
+    lost = cluster(**lost_quorum_status(last_member) | {"message": f"Run '{command} -n team'."})
+    commands = [step.command for step in next_steps(replace(HEALTHY, cluster=lost))]
+    assert [line for line in commands if " recover " in line] == [f"{command} --wait -n team --context=prod"]
+    assert any(" snapshot " in line for line in commands) == (last_member == "NoLeader")
+
+
+@pytest.mark.parametrize(
+    ("last_member", "is_skipped"), [("DataCorrupt", True), ("DataMissing", False), ("NoLeader", False)]
+)
+def test_suggested_restore_skips_a_safety_snapshot_that_it_would_wait_for(last_member: str, is_skipped: bool) -> None:
+    steps = next_steps(replace(HEALTHY, cluster=cluster(**lost_quorum_status(last_member))))
+    assert any("--no-safety-snapshot" in step.command for step in steps) == is_skipped
+
+
 def test_alarm_is_shown_if_available_has_another_reason() -> None:
     conditions = [condition("Available", "ClientAccessMissing"), condition("Degraded", "CorruptionAlarm")]
     output = show(cluster=cluster(conditions=conditions))

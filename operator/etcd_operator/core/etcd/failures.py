@@ -124,6 +124,8 @@ DATA_LOSS_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
     ("found data inconsistency with peers", FailureKind.CORRUPT, "the data differs from that of the other members"),
     ("crc mismatch", FailureKind.CORRUPT, "the write-ahead log is corrupt: {error}"),
     ("cannot use none as id", FailureKind.CORRUPT, "the write-ahead log is empty"),
+    ("wal: file not found", FailureKind.CORRUPT, "a file of the write-ahead log or a snapshot file is missing"),
+    ("do not increase continuously", FailureKind.CORRUPT, "a file of the write-ahead log is missing"),
     ("snapshot file doesn't exist", FailureKind.CORRUPT, "a snapshot file is missing from the data directory"),
     ("failed to recover v3 backend from snapshot", FailureKind.CORRUPT, "the database is older than the log"),
     ("invalid database", FailureKind.CORRUPT, "the database cannot be opened: {error}"),

@@ -445,6 +445,36 @@ def test_backup_is_restored_after_the_source_of_a_recovery_loses_its_data(world:
     assert world.is_ready(RESTORE, "a-restore")
 
 
+def restore_after_power_cut(world: Simulation, *damaged: str) -> None:
+    start_cluster(world, members=3)
+    world.user.back_up("a-backup")
+    world.settle()
+    world.faults.cut_power("a", damaged)
+    world.user.restore("a-restore", {"backupRef": {"name": "a-backup"}})
+    world.run(12, seconds=15)
+    message = world.status(RESTORE, "a-restore")["message"]
+    assert "kubectl etcd status a" in message
+    assert "set spec.safetySnapshot to false" in message
+
+
+@pytest.mark.parametrize("damaged", [("a-0", "a-1"), ("a-0", "a-1", "a-2")])
+def test_restore_after_a_power_cut_continues_without_a_safety_snapshot(world: Simulation, damaged: list[str]) -> None:
+    restore_after_power_cut(world, *damaged)
+    world.user.edit(RESTORE, "a-restore", safetySnapshot=False)
+    world.settle()
+    assert world.is_ready(RESTORE, "a-restore")
+
+
+def test_restore_that_waited_after_a_power_cut_does_not_replace_recovered_data(world: Simulation) -> None:
+    restore_after_power_cut(world, "a-0", "a-1")
+    keys = set(world.ledger.of_cluster["a"])
+    world.user.recover("a", "a-2", accept_data_loss=True)
+    world.settle()
+    leader = world.leader("a")
+    assert leader is not None, world.describe()
+    assert leader.data.keys >= keys, world.describe()
+
+
 def restore_from_schedule(world: Simulation, name: str, source: Manifest | None = None) -> None:
     world.user.restore(name, source or {"scheduleRef": {"name": "a-auto"}})
     world.settle()

@@ -66,6 +66,13 @@ class Faults:
         for data in self._stop(pod):
             data.unreadable = True
 
+    def cut_power(self, cluster: str, damaged: Iterable[str]) -> None:
+        """Kill all members at once. The disks of some have lost writes, so that etcd cannot open their data."""
+        for process in self._world.members(cluster):
+            self._stop(process.name)
+        for pod in damaged:
+            self.corrupt(pod)
+
     def wipe(self, pod: str) -> None:
         self._stop(pod)
         if volume := self._world.kubernetes.volume_of(pod):

@@ -14,6 +14,7 @@ from itertools import permutations
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.kube.names import ACCEPT_DATA
 from etcd_operator.runtime.controller import BLOCKED_BACKOFF
+from model.simulator.advice import advised_recovery
 from model.simulator.product.api_servers import GitConfig
 from model.simulator.product.mishaps import DISASTERS, MISHAPS, share_prefix
 from model.simulator.product.operations import (
@@ -36,6 +37,7 @@ from support.manifests import is_ready, is_terminating
 MAX_EPISODES = 3
 CONSENT, LASTING_FAULTS = "the user accepts a loss", "faults outlast all deadlines"
 LATEST, CHOICE = "a restore to the latest completes", "the user chooses a candidate"
+ADVISED_RECOVERY = "the user recovers the quorum as advised"
 #: How long an episode continues before its faults end, and how long the second operation waits for the first.
 _FAULT_STEPS, _ACTIVATION_STEPS = 25, 8
 _GIT_CONFIGS: tuple[GitConfig, ...] = ("no etcd", "no etcd", "old etcd", "old etcd", "script")
@@ -233,6 +235,7 @@ class History:
         scene.edit(paused=False, hibernation="Disabled")
         if not world.run_until_idle():
             self._skip_failing_revision_bump(scene)
+        self._recover_as_advised(scene)
         if is_terminating(world.store.get("EtcdCluster", scene.cluster)):
             self._note("delete the bindings")
             for tenant in scene.names("ApiServerBinding"):
@@ -279,6 +282,20 @@ class History:
         self._note("skip the revision bump")
         scene.edit(recovery={"skipRevisionBump": True})
         world.settle()
+
+    def _recover_as_advised(self, scene: Scene) -> None:
+        """Do what the `kubectl etcd recover` command in the status does, if there is one."""
+        world = self._world
+        if request := advised_recovery(world.store.get("EtcdCluster", scene.cluster) or {}):
+            self._note(f"recover as advised: {request}")
+            self.coverage.features.add(ADVISED_RECOVERY)
+            scene.edit(recovery={"forceFrom": None, "acceptDataLoss": False})
+            world.run(2)
+            world.user.recover(scene.cluster, request["forceFrom"], accept_data_loss=request["acceptDataLoss"])
+            world.settle()
+            require(5, world.leader(scene.cluster), "the advised recovery did not bring the quorum back")
+            scene.edit(recovery={"forceFrom": None, "acceptDataLoss": False})
+            world.settle()
 
     def _give_consent(self, scene: Scene) -> None:
         """Accept the losses that the statuses ask about."""

@@ -82,6 +82,13 @@ def _outage(scene: Scene) -> None:
     scene.world.run(5, seconds=15)
 
 
+def _cut_power(scene: Scene) -> None:
+    """Damage some voters, but not all."""
+    voters = [process.name for process in scene.world.members(scene.cluster) if process.data.may_campaign]
+    scene.world.faults.cut_power(scene.cluster, scene.random.sample(voters, scene.random.randrange(len(voters) or 1)))
+    scene.world.run(5, seconds=15)
+
+
 def _fail_dns(scene: Scene) -> None:
     """Running members keep their connections, so one member also restarts."""
     scene.world.etcd.is_dns_down = True
@@ -273,6 +280,7 @@ MISHAPS: dict[str, Action] = {
     "a member cannot read its files": lambda scene: scene.world.faults.deny_access(scene.any_member()),
     "a node fails": lambda scene: scene.world.kubernetes.fail_node(scene.random.choice(NODE_NAMES[:3])),
     "all members are down": _outage,
+    "the power is cut": _cut_power,
     "helper pods hang": lambda scene: scene.world.faults.hang_helper_pods(),
     "key reads start or stop timing out": _toggle_key_read_timeouts,
     "issuers hang": _hang_issuers,

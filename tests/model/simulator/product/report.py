@@ -13,7 +13,16 @@ from itertools import combinations
 
 import structlog
 
-from model.simulator.product.history import CHOICE, CONSENT, FEATURES, LASTING_FAULTS, LATEST, Coverage, run_history
+from model.simulator.product.history import (
+    ADVISED_RECOVERY,
+    CHOICE,
+    CONSENT,
+    FEATURES,
+    LASTING_FAULTS,
+    LATEST,
+    Coverage,
+    run_history,
+)
 from model.simulator.product.mishaps import MISHAPS
 from model.simulator.product.operations import OPERATIONS
 
@@ -38,7 +47,7 @@ def _print_coverage(covered: Sequence[Coverage]) -> list[str]:
     """Print in how many histories each feature and each pair occurred. Return the rare ones."""
     features = Counter(name for coverage in covered for name in coverage.features)
     pairs = Counter(pair for coverage in covered for pair in coverage.pairs)
-    names = [*OPERATIONS, *FEATURES, *MISHAPS, CONSENT, LASTING_FAULTS, LATEST, CHOICE]
+    names = [*OPERATIONS, *FEATURES, *MISHAPS, CONSENT, LASTING_FAULTS, LATEST, CHOICE, ADVISED_RECOVERY]
     for name in names:
         print(f"{features[name]:6} {name}")
     print(f"\n{'':19}" + "".join(f"{number:4}" for number in range(1, len(OPERATIONS))))

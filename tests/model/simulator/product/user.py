@@ -224,11 +224,11 @@ class User:
             for raw in self._store.all(labels={CLUSTER_LABEL: cluster}):
                 self._store.delete(raw["kind"], raw["metadata"]["name"])
 
-    def recover(self, cluster: str, member: str) -> None:
+    def recover(self, cluster: str, member: str, *, accept_data_loss: bool = False) -> None:
         """Request a quorum recovery. That is consent only during an outage."""
         if not self._world.kubernetes.service_backends(cluster):
             self._ledger.recoveries.add(cluster)
-        self.edit("EtcdCluster", cluster, recovery={"forceFrom": member})
+        self.edit("EtcdCluster", cluster, recovery={"forceFrom": member, "acceptDataLoss": accept_data_loss})
 
     # --- etcdctl
 

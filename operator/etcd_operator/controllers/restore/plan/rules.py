@@ -300,7 +300,14 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
         return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
     if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
         return None
-    message = f"Waiting for EtcdCluster {cluster.metadata.name} to respond before backing it up. {_SKIP_SNAPSHOT_HINT}"
+    name = cluster.metadata.name
+    message = sentences(
+        f"Waiting for EtcdCluster {name} to respond before backing it up.",
+        f"Run 'kubectl etcd status {name}' to see whether its data can be recovered."
+        if cluster.status.quorum_lost
+        else "",
+        _SKIP_SNAPSHOT_HINT,
+    )
     transient = not _is_down(observed, cluster)
     return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=transient, requeue_after=5.0)
 

@@ -7,17 +7,20 @@ that any responding member knows to be committed. With five or seven members, se
 compares their logs after they stop, and `force_new_cluster` runs the recovery.
 """
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.recovery import QuorumLost, RecoverySpec
 from etcd_operator.controllers.cluster.operations.membership.data_loss import (
+    DATA_LOSS_REASONS,
     bootstrap_guard_error,
     deleted_claim,
     describe_data_at_risk,
 )
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
 from etcd_operator.core.etcd.model import MemberReport
@@ -34,6 +37,8 @@ NO_AGENT_IMAGE_MESSAGE = (
 MEMBER_START_TIMEOUT = timedelta(seconds=60)
 #: How long a request can wait for its recovery to start. Later, the user may no longer want to give up the other data.
 REQUEST_TIMEOUT = timedelta(minutes=10)
+_NO_QUORUM_WITHOUT_DATA = "Too few members have usable data to form a quorum."
+_UNUSABLE_DATA_REASONS = (*DATA_LOSS_REASONS, Reason.FOREIGN_DATA)
 _REPAIRABLE_REASONS = (
     Reason.OUT_OF_MEMORY,
     Reason.POD_CREATION_FAILED,
@@ -169,21 +174,90 @@ def _last_resort_advice(state: ClusterState) -> str | None:
     To etcd, a volume whose disk is not mounted looks the same as one that was emptied.
     """
     voters = state.membership.voters
+    remaining = [voter for voter in voters if not missing_data_reason(state, voter)]
+    is_ruled_out = state.membership.voter_count - (len(voters) - len(remaining)) < state.membership.quorum_size
     if best := max(survivors(state), key=_raft_index, default=None):
-        if best.name == state.observed.cluster.spec.recovery.force_from:
-            return describe_expected_loss(state, best.name)
+        return _survivor_advice(state, best, is_quorum_ruled_out=is_ruled_out)
+    if at_risk := describe_data_at_risk(state):
+        return at_risk
+    if voters and not remaining:
+        return (
+            "No member finds usable data. Check that the original volumes are attached, and that their disks are "
+            f"mounted and healthy. If the data is lost, run {_restore_command(state)}."
+        )
+    # Between two crashes, a member's error is not proof. It is still no reason to expect data on its volume.
+    records = volume_records(state.observed)
+    silent = [voter for voter in remaining if voter.name in records and not voter.has_problem(*_UNUSABLE_DATA_REASONS)]
+    if silent and is_ruled_out:
+        return _silent_members_advice(state, silent)
+    if len(remaining) < len(voters) and len(silent) >= state.membership.quorum_size:
+        return (
+            f"The quorum can return without a recovery if these members still have their data: {_names(silent)}. "
+            "Repair them, or see the guide 'Recover from quorum loss' if they are permanently lost."
+        )
+    return None
+
+
+def _survivor_advice(state: ClusterState, best: MemberState, *, is_quorum_ruled_out: bool) -> str:
+    """Advise a recovery from a member that responds. Without proof of the loss, it does not suggest acceptDataLoss."""
+    if best.name == state.observed.cluster.spec.recovery.force_from:
+        return describe_expected_loss(state, best.name)
+    if not is_quorum_ruled_out:
         return (
             f"If the failed members are permanently lost, set {FORCE_FROM_FIELD}: {best.name} to recover from that "
             f"member's data. {describe_expected_loss(state, best.name)}"
         )
-    if at_risk := describe_data_at_risk(state):
-        return at_risk
-    if voters and all(missing_data_reason(state, member) for member in voters):
+    # Newer data on a deleted volume can still be saved, which the rejection of a plain request explains.
+    is_newest = _raft_index(best) == max(map(_raft_index, _responding_voters(state)))
+    accepted = is_newest and bool(_voters_with_unknown_data(state))
+    command = _recover_command(state, best, accepted=accepted)
+    loss = describe_expected_loss(state, best.name, accepted=accepted)
+    return f"{_NO_QUORUM_WITHOUT_DATA} If the other volumes cannot be repaired, run {command}. {loss}"
+
+
+def _silent_members_advice(state: ClusterState, silent: Sequence[MemberState]) -> str:
+    """Advise a recovery from a member that does not respond, as after a power cut.
+
+    A member that starts without a quorum answers no request, so nothing is known about its data.
+    """
+    source = next((voter for voter in silent if _has_opened_data(voter)), None)
+    command = _recover_command(state, source or silent[0], accepted=True)
+    if source is None:
         return (
-            "No member finds usable data. Check that the original volumes are attached, and that their disks are "
-            "mounted and healthy. If the data is lost, restore a backup with an EtcdRestore."
+            f"{_NO_QUORUM_WITHOUT_DATA} Only {_names(silent)} may have it. First repair {silent[0].name}, or wait "
+            f"until it has started. Then run {command}, which may lose an unknown number of writes. If no member's "
+            f"data returns, run {_restore_command(state)}."
         )
-    return None
+    unknown = f"It is unknown whether {source.name} has all acknowledged writes."
+    if len(silent) > 1:
+        unknown = f"It is unknown which of {_names(silent)} has the newest data, and you can name any of them."
+    return (
+        f"{_NO_QUORUM_WITHOUT_DATA} A member that restarted does not respond without a quorum. {unknown} If the other "
+        f"volumes cannot be repaired, run {command}. The recovery loses writes that did not reach the named member."
+    )
+
+
+def _has_opened_data(member: MemberState) -> bool:
+    """Whether etcd has passed its startup probe, which needs the data but no quorum."""
+    pod = member.active_pod
+    is_started = pod is not None and is_running(pod) and pod.container("etcd").started
+    return is_started and not member.placement.is_unavailable
+
+
+def _recover_command(state: ClusterState, source: MemberState, *, accepted: bool) -> str:
+    metadata, flag = state.observed.cluster.metadata, " --accept-data-loss" if accepted else ""
+    return f"'kubectl etcd recover {metadata.name} --from {source.name}{flag} -n {metadata.namespace}'"
+
+
+def _restore_command(state: ClusterState) -> str:
+    """Return the command for an outage in which no member responds. A restore would wait for its safety snapshot."""
+    is_empty = all(member.unhealthy_reason == Reason.DATA_MISSING for member in state.membership.members)
+    metadata, flag = state.observed.cluster.metadata, "" if is_empty else " --no-safety-snapshot"
+    return f"'kubectl etcd restore {metadata.name} --latest{flag} -n {metadata.namespace}'"
+
+
+def _names(members: Sequence[MemberState]) -> str:
+    return ", ".join(member.name for member in members)
 
 
 def survivors(state: ClusterState) -> list[MemberState]:

@@ -105,7 +105,7 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
     reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
     assert "Pod a-0 is missing." in message
-    assert "are permanently lost, set spec.recovery.forceFrom: a-2" in message
+    assert "run 'kubectl etcd recover a --from a-2 -n ns'" in message
     assert "loses writes after revision 50 that did not reach a-2" in message
     quorum_lost = reported_status(observed).quorum_lost
     assert quorum_lost is not None
@@ -116,7 +116,7 @@ def test_checking_the_volumes_is_advised_before_a_restore() -> None:
     observed = without(with_lost_quorum("a-0", "a-1", "a-2"), "claims")
     message = condition(observed, "Available")[1]
     assert "No member finds usable data. Check that the original volumes are attached" in message
-    assert "If the data is lost, restore a backup with an EtcdRestore." in message
+    assert "If the data is lost, run 'kubectl etcd restore a --latest" in message
     assert "delete" not in message.lower()
 
 
