@@ -182,7 +182,7 @@ spec:
 
                         A larger size expands the volumes. If the StorageClass cannot do that, or if the size is smaller, the operator replaces the members one at a time with new volumes, which requires at least three members.
 
-                        Allow more than spec.options.quotaBackendBytes. The volume also holds snapshots and the write-ahead log, and defragmentation needs space for a second copy of the database.
+                        Allow twice spec.options.quotaBackendBytes, because defragmentation writes a second copy of the database. Add room for the write-ahead log: 384 MB, plus spec.options.snapshotCount times the size of a write. That is at most 3.3Gi with the defaults.
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
@@ -310,12 +310,14 @@ spec:
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) <= duration('50s')
                       default: 1s
                     snapshotCount:
-                      description: Number of writes after which etcd takes a snapshot and truncates its log. Higher
-                        values use more memory.
+                      description: |-
+                        Number of writes after which etcd takes a snapshot and truncates its log.
+
+                        The write-ahead log keeps all writes since the last snapshot, and each can have 1.5Mi. Higher values therefore need a larger volume, and more memory. The default fits the default spec.storage.size.
                       type: integer
                       minimum: 1
                       maximum: 10000000
-                      default: 10000
+                      default: 2000
                     autoCompaction:
                       description: Automatic compaction of the key history. The default does not affect a kube-apiserver
                         that compacts by itself.
@@ -744,7 +746,7 @@ spec:
                     quotaBackendBytes: 2Gi
                     heartbeatInterval: 100ms
                     electionTimeout: 1s
-                    snapshotCount: 10000
+                    snapshotCount: 2000
                     autoCompaction:
                       mode: Periodic
                       retention: 30m
@@ -2757,7 +2759,7 @@ spec:
                   quotaBackendBytes: 2Gi
                   heartbeatInterval: 100ms
                   electionTimeout: 1s
-                  snapshotCount: 10000
+                  snapshotCount: 2000
                   autoCompaction:
                     mode: Periodic
                     retention: 30m

@@ -2661,7 +2661,7 @@ spec:
                 heartbeatInterval: 100ms
                 httpOnClientPort: false
                 quotaBackendBytes: 2Gi
-                snapshotCount: 10000
+                snapshotCount: 2000
               paused: false
               proxy:
                 enabled: true
@@ -4248,7 +4248,7 @@ spec:
                   heartbeatInterval: 100ms
                   httpOnClientPort: false
                   quotaBackendBytes: 2Gi
-                  snapshotCount: 10000
+                  snapshotCount: 2000
                 description: etcd configuration.
                 properties:
                   autoCompaction:
@@ -4711,9 +4711,12 @@ spec:
                       rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''1Mi''))
                         >= 0'
                   snapshotCount:
-                    default: 10000
-                    description: Number of writes after which etcd takes a snapshot and truncates its log. Higher
-                      values use more memory.
+                    default: 2000
+                    description: 'Number of writes after which etcd takes a snapshot and truncates its log.
+
+
+                      The write-ahead log keeps all writes since the last snapshot, and each can have 1.5Mi. Higher
+                      values therefore need a larger volume, and more memory. The default fits the default spec.storage.size.'
                     maximum: 10000000
                     minimum: 1
                     type: integer
@@ -5099,8 +5102,9 @@ spec:
                       three members.
 
 
-                      Allow more than spec.options.quotaBackendBytes. The volume also holds snapshots and the write-ahead
-                      log, and defragmentation needs space for a second copy of the database.'
+                      Allow twice spec.options.quotaBackendBytes, because defragmentation writes a second copy of
+                      the database. Add room for the write-ahead log: 384 MB, plus spec.options.snapshotCount times
+                      the size of a write. That is at most 3.3Gi with the defaults.'
                     maxLength: 32
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:

@@ -65,6 +65,14 @@ def quota(percent: int) -> Series:
     return size | member("etcd_server_quota_backend_bytes", "100x30")
 
 
+def volume(free_percent: str, claim: str = "data-a-0", namespace: str = "ns", node: str = "one") -> Series:
+    labels = f'{{job="kubelet", namespace="{namespace}", persistentvolumeclaim="{claim}", node="{node}"}}'
+    return {
+        f"kubelet_volume_stats_available_bytes{labels}": free_percent,
+        f"kubelet_volume_stats_capacity_bytes{labels}": "100x30",
+    }
+
+
 LEADER = f"{gauges.PREFIX}_leader"
 OTHER_LEADER = f'{gauges.PREFIX}_leader{{namespace="other"}}'
 WATCH = f'{gauges.PREFIX}_cache_synced{{kind="Job"}}'
@@ -132,6 +140,16 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     ),
     "slow-fsync": (HEALTHY | fsync(fast_percent=90), ["EtcdSlowFsync"]),
     "quota": (HEALTHY | quota(81), ["EtcdQuotaNearlyFull"]),
+    "volume-with-room": (HEALTHY | volume("21x30"), []),
+    "volume": (HEALTHY | volume("19x30"), ["EtcdVolumeNearlyFull"]),
+    "volume-briefly-full": (HEALTHY | volume("50x9 10 50x19"), []),
+    "volume-of-crashed-member": (
+        HEALTHY | member("up", NEVER, pod="a-1") | volume(NEVER, "data-a-1"),
+        ["EtcdVolumeNearlyFull"],
+    ),
+    "volume-on-two-nodes": (HEALTHY | volume("5x30") | volume("5x30", node="two"), ["EtcdVolumeNearlyFull"]),
+    "volume-of-another-application": (HEALTHY | volume(NEVER, "data-db-0") | volume(NEVER, namespace="other"), []),
+    "volume-without-capacity": (HEALTHY | dict.fromkeys(volume(NEVER), NEVER), []),
     "short-migration": (HEALTHY | gauge(gauges.MIGRATION_DOWNTIME_START, "m", values="0x10 stale"), []),
     "stuck-migration": (HEALTHY | gauge(gauges.MIGRATION_DOWNTIME_START, "m", values=NEVER), ["EtcdMigrationStuck"]),
     "recent-backup": (HEALTHY | gauge(gauges.BACKUP_TOO_OLD, "daily", values=NEVER), []),

@@ -157,6 +157,31 @@ groups:
         EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} uses {{ $value | humanizePercentage }} of its quota.
         Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  # The claim of a member is named after its pod, which stays a scrape target while etcd crashes.
+  # The kubelet has no such series for hostPath volumes, memory, or CSI drivers that report no usage.
+  - alert: EtcdVolumeNearlyFull
+    expr: |
+      max by (etcd_namespace, pod) (
+        label_replace(
+          label_replace(
+            1 - kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-.+"} / (kubelet_volume_stats_capacity_bytes > 0),
+            "pod", "$1", "persistentvolumeclaim", "data-(.+)"
+          ),
+          "etcd_namespace", "$1", "namespace", "(.+)"
+        )
+      )
+      * on (etcd_namespace, pod) group_left (etcd_cluster)
+        group by (etcd_namespace, etcd_cluster, pod) (up{job="eeo-member"})
+      > 0.8
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: The volume of an etcd member is nearly full.
+      description: >-
+        Member {{ $labels.pod }} uses {{ $value | humanizePercentage }} of its volume, and exits when it is full.
+        Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
+
   - alert: EtcdBackupStale
     expr: |
       last_over_time((

@@ -164,8 +164,12 @@ class EtcdOptions(ApiModel):
 
     A shorter timeout replaces a failed leader sooner, but a slow disk or network can then cause needless elections.
     """
-    snapshot_count: Annotated[int, Field(ge=1, le=10_000_000)] = 10000
-    """Number of writes after which etcd takes a snapshot and truncates its log. Higher values use more memory."""
+    snapshot_count: Annotated[int, Field(ge=1, le=10_000_000)] = 2000
+    """Number of writes after which etcd takes a snapshot and truncates its log.
+
+    The write-ahead log keeps all writes since the last snapshot, and each can have 1.5Mi. Higher values therefore need
+    a larger volume, and more memory. The default fits the default spec.storage.size.
+    """
     auto_compaction: AutoCompaction = Field(default_factory=AutoCompaction)
     """Automatic compaction of the key history. The default does not affect a kube-apiserver that compacts by itself."""
     http_on_client_port: bool = False

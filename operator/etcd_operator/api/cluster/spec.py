@@ -134,8 +134,9 @@ class StorageSpec(ApiModel):
     A larger size expands the volumes. If the StorageClass cannot do that, or if the size is smaller, the operator
     replaces the members one at a time with new volumes, which requires at least three members.
 
-    Allow more than spec.options.quotaBackendBytes. The volume also holds snapshots and the write-ahead log, and
-    defragmentation needs space for a second copy of the database.
+    Allow twice spec.options.quotaBackendBytes, because defragmentation writes a second copy of the database. Add room
+    for the write-ahead log: 384 MB, plus spec.options.snapshotCount times the size of a write. That is at most 3.3Gi
+    with the defaults.
     """
     storage_class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """StorageClass of the volumes. If omitted, the default StorageClass is used.

@@ -23,9 +23,6 @@ CLIENT_PORT, PEER_PORT, METRICS_PORT, HTTP_PORT = 2379, 2380, 2381, 2382
 
 TLS_ROOT = "/tls"
 
-#: etcd keeps five write-ahead log files of 64 MB, and preallocates a sixth.
-WAL_BYTES = 6 * 64_000_000
-
 #: Must be the same for all members and never change. Each member checks it when it applies a membership change, so
 #: different values make members diverge. This value allows scaling from one member to seven at once.
 MAX_LEARNERS = 7

@@ -32,7 +32,17 @@ def etcd_container(**fields: Any) -> dict[str, Any]:
     [
         ({"options": {"quotaBackendBytes": "100Gi"}}, "VolumeTooSmall", "quotaBackendBytes (100Gi)"),
         ({"podTemplate": {"spec": {"topologySpreadConstraints": [BY_CLUSTER]}}}, "SelectorTooBroad", "name: etcd"),
-        ({"storage": {"size": "2Gi"}}, "VolumeTooSmall", "366Mi of logs"),
+        ({"storage": {"size": "2Gi"}}, "VolumeTooSmall", "of logs"),
+        (
+            {"storage": {"size": "1Gi"}, "options": {"quotaBackendBytes": "64Mi"}},
+            "VolumeTooSmall",
+            "snapshotCount to 395",
+        ),
+        ({"storage": {"size": "512Mi"}, "options": {"quotaBackendBytes": "64Mi"}}, "VolumeTooSmall", "Raise the size"),
+        ({"options": {"snapshotCount": 10000}}, "VolumeTooSmall", "snapshotCount to 3851"),
+        ({"options": {"extra": {"max-request-bytes": 10 * 2**20}}}, "VolumeTooSmall", "snapshotCount to 577"),
+        ({"options": {"extra": {"max-wals": 100}}}, "VolumeTooSmall", "of logs"),
+        ({"options": {"extra": {"max-wals": 0}}}, "VolumeTooSmall", "never deletes"),
         ({"resources": {"limits": {"memory": "1Gi"}}}, "MemoryLimitTooLow", "below spec.options.quotaBackendBytes"),
         (
             {"storage": {"medium": "Memory"}, "resources": {"limits": {"memory": "4Gi"}}},
@@ -62,6 +72,7 @@ def test_ineffective_setting_is_reported(spec: dict[str, Any], reason: str, text
     [
         {},
         {"tls": TLS_OFF},
+        {"storage": {"size": "1Gi"}, "options": {"quotaBackendBytes": "64Mi", "snapshotCount": 395}},
         {"proxy": {"enabled": False, "image": "mirror/haproxy:3"}},
         {"access": {"from": PEERS}},
         etcd_container(envFrom=[{"prefix": "GO", "configMapRef": {"name": "x"}}]),
@@ -70,6 +81,10 @@ def test_ineffective_setting_is_reported(spec: dict[str, Any], reason: str, text
 )
 def test_other_settings_cause_no_warning(spec: dict[str, Any]) -> None:
     assert warning(observation(**spec)) == ""
+
+
+def test_default_volume_holds_the_largest_log_during_a_defragmentation() -> None:
+    assert warning(observation(options={"quotaBackendBytes": "4Gi"})) == "", "twice the default quota"
 
 
 @pytest.mark.parametrize("sample", ["minimal", "production"])

@@ -3,6 +3,7 @@
 These settings are harmless or may be intended, so they block nothing. `find_spec_problems` rejects invalid settings.
 """
 
+import math
 from collections.abc import Iterator
 from datetime import timedelta
 
@@ -16,8 +17,8 @@ from etcd_operator.controllers.cluster.state.access_control import is_shared_roo
 from etcd_operator.controllers.cluster.state.applied.rendering import customized_paths
 from etcd_operator.controllers.cluster.state.applied.upgrade import newest_assigned_spec
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
+from etcd_operator.core.etcd.wal_size import largest_entry_bytes, largest_wal_bytes
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.kube.names import CLUSTER_LABEL, KUBECTL_RESTARTED_AT, RESTART, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.pod_template import container_patch, selector_keys, spreading_selectors
@@ -25,6 +26,8 @@ from etcd_operator.core.problem import sentences
 
 #: How long a sidecar or an init container may take to become ready.
 SIDECAR_START_TIMEOUT = timedelta(minutes=1)
+#: More frequent snapshots slow down writes.
+_MIN_ADVISED_SNAPSHOT_COUNT = 100
 _CONTAINER_PATH = "spec.podTemplate.spec.containers[etcd]"
 
 
@@ -105,13 +108,20 @@ def _sidecar_warning(state: ClusterState) -> str | None:
 
 
 def _volume_warning(spec: EtcdClusterSpec) -> str | None:
-    quota, size = spec.options.quota_backend_bytes, spec.storage.size
-    if size.bytes >= quota.bytes + WAL_BYTES:
+    options, size = spec.options, spec.storage.size
+    quota, wal_bytes = options.quota_backend_bytes, largest_wal_bytes(options.snapshot_count, options.extra)
+    if wal_bytes is None:
+        return "The volumes will fill up, because etcd never deletes log files. Remove spec.options.extra.max-wals."
+    missing_bytes = quota.bytes + wal_bytes - size.bytes
+    if missing_bytes <= 0:
         return None
+    count = options.snapshot_count - math.ceil(missing_bytes / largest_entry_bytes(options.extra))
+    setting = f"spec.options.snapshotCount to {count}" if count >= _MIN_ADVISED_SNAPSHOT_COUNT else "the quota"
     return (
         f"The volumes can fill up before the database reaches its quota, which stops the members. spec.storage.size "
-        f"({size}) must hold spec.options.quotaBackendBytes ({quota}) and {Quantity.from_bytes(WAL_BYTES)} of logs. "
-        "Lower the quota, or raise the size. Releasing unused space needs room for a second copy of the database."
+        f"({size}) must hold spec.options.quotaBackendBytes ({quota}) and, if the writes are large, "
+        f"{Quantity.from_bytes(wal_bytes)} of logs. Raise the size, or lower {setting}. Releasing unused space needs "
+        "room for a second copy of the database."
     )
 
 

@@ -154,7 +154,7 @@ def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     assert (make_state(observed).applied.spec.version, recorded_log_version(observed)) == ("3.6.16", None)
     assert make_state(observed).applied.spec.options.snapshot_count == UPGRADE_SNAPSHOT_ENTRIES
     observed = simulate_rollout(observed, "3.7.3", "3.6.0")
-    assert make_state(observed).applied.spec.options.snapshot_count == 10000
+    assert make_state(observed).applied.spec.options.snapshot_count == 2000
     assert make_state(observed).applied.log_index == 0
 
 
@@ -180,7 +180,7 @@ def test_canceled_upgrade_restores_snapshot_count() -> None:
         simulate_rollout(with_versions(from_3_5(), "3.6.16", "3.6.0"), "3.6.16", "3.6.0"), version="3.6.16"
     )
     applied = make_state(observed).applied
-    assert applied.other_specs[applied.target_hash].options.snapshot_count == 10000
+    assert applied.other_specs[applied.target_hash].options.snapshot_count == 2000
     assert plan_for(observed).steps
 
 

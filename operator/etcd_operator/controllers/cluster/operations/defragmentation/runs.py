@@ -26,9 +26,9 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, defragmenting_member
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.volumes import old_data
-from etcd_operator.core.etcd.config import WAL_BYTES
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS
 from etcd_operator.core.etcd.options import minor_number, version_number
+from etcd_operator.core.etcd.wal_size import TYPICAL_WAL_BYTES
 from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import sentences
 
@@ -233,7 +233,7 @@ def _space_blocker(state: ClusterState, member: MemberState) -> str | None:
         return None
     capacity = (claim_capacity(claim) if claim else None) or state.applied.spec.storage.size
     directories = 1 + (len(old_data(claim.annotations)) if claim else 0)
-    if directories * (report.db_size + WAL_BYTES) + report.db_size_in_use <= capacity.bytes:
+    if directories * (report.db_size + TYPICAL_WAL_BYTES) + report.db_size_in_use <= capacity.bytes:
         return None
     advice = "Raise spec.storage.size"
     if directories > 1:

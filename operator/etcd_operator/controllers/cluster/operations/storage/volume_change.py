@@ -25,7 +25,7 @@ from etcd_operator.controllers.cluster.state.applied.volume_sizes import (
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import expansion_write
 from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster
-from etcd_operator.core.etcd.config import WAL_BYTES
+from etcd_operator.core.etcd.wal_size import TYPICAL_WAL_BYTES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import helper_status
@@ -174,10 +174,10 @@ def _describe_lack_of_space(state: ClusterState, claims: Iterable[Claim]) -> str
     size = state.observed.cluster.spec.storage.size
     is_smaller = any(size < (claim_capacity(claim) or size) for claim in claims)
     # A member needs room for a second database file to receive a snapshot, and to be defragmented.
-    if is_smaller and size.bytes < 2 * largest_database_bytes(state.observed) + WAL_BYTES:
+    if is_smaller and size.bytes < 2 * largest_database_bytes(state.observed) + TYPICAL_WAL_BYTES:
         return (
-            f"The data does not fit into spec.storage.size ({size}). A volume must hold twice "
-            f"status.members[].dbSize and {Quantity.from_bytes(WAL_BYTES)} of logs. Raise the size, or defragment."
+            f"The data does not fit into spec.storage.size ({size}). A volume must hold twice status.members[].dbSize "
+            f"and {Quantity.from_bytes(TYPICAL_WAL_BYTES)} of logs. Raise the size, or defragment."
         )
     return None
 

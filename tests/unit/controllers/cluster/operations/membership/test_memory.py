@@ -203,7 +203,7 @@ def test_replacement_runs_target_revision() -> None:
     step = only_step(observed)
     assert isinstance(step, Apply)
     assert "snapshot-count: 5000" in step.manifest["data"]["a-1.yaml"]
-    assert "snapshot-count: 10000" in step.manifest["data"]["a-0.yaml"]
+    assert "snapshot-count: 2000" in step.manifest["data"]["a-0.yaml"]
     observed = with_object(observed, "config_maps", live(step.manifest))
     template = only_step(observed).manifest
     assert template["kind"] == "StatefulSet"
