@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.common.progress import serve_reports
-from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.api.cluster.status import Bootstrap, EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem, plan_recorder
 from etcd_operator.controllers.schedule.plan.replay_test import find_due_test, last_test_result, plan_replay_test
@@ -67,6 +67,16 @@ def test_delay_doubles_with_each_unusable_base_that_stays_in_the_store(
     for age, is_due in ((timedelta(minutes=minutes, seconds=-1), False), (timedelta(minutes=minutes), True)):
         failed = backup_series(attempts, last=NOW - age, state="failed", completed=is_stored)
         assert bool(find_extra_base(recording_until(200, *failed))) == is_due
+
+
+@pytest.mark.parametrize(("restored_seconds_ago", "is_due"), [(5, True), (15, False)])
+def test_backup_that_failed_in_the_disaster_does_not_delay_the_base_of_the_restored_data(
+    restored_seconds_ago: int, is_due: bool
+) -> None:
+    observed = recording_until(200, *backup_series(1, last=NOW - timedelta(seconds=10), state="failed"))
+    bootstrap = Bootstrap(cluster_id="e1", id="d2", recorded_at=NOW - timedelta(seconds=restored_seconds_ago))
+    observed = replace(observed, cluster=observed.cluster.model_copy(update={"bootstrap": bootstrap}))
+    assert bool(find_extra_base(observed)) == is_due
 
 
 async def passes_liveness_probe(port: int) -> bool:

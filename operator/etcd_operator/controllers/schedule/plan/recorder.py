@@ -125,6 +125,9 @@ def next_base_time(observed: Observation) -> datetime | None:
     last = observed.backups[-1] if observed.backups else None
     if last is None or not _needs_base(observed):
         return None
+    bootstrap = observed.cluster.bootstrap
+    if bootstrap and bootstrap.recorded_at and last.created_at < bootstrap.recorded_at:
+        return None  # A backup that failed in the outage must not leave the restored data without a base.
     if not last.good:
         # Retention keeps a backup that is stored but corrupt or unverified. Repeating it would fill the store.
         unusable = takewhile(lambda item: not item.good, observed.backups[::-1])
