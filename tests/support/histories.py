@@ -90,7 +90,8 @@ class History:
 
     def entries(self, revision: int, *, compaction: int = 0) -> dict[bytes, bytes]:
         """Return the bucket `key` at a revision."""
-        entries, latest = {}, dict[bytes, bytes]()
+        entries: dict[bytes, bytes] = {}
+        latest: dict[bytes, bytes] = {}
         for number in (number for number in self.events if number <= revision):
             for position, event in enumerate(self.events[number]):
                 name = revision_name(number, position) + (b"t" if event.type else b"")

@@ -28,6 +28,7 @@ from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.core.steps import Apply, MergePatch
 from etcd_operator.core.timetable import InvalidScheduleError
+from support.encryption import RECIPIENT, containers_with_secret
 from support.helpers import agent_error, agent_result
 from support.merge_patch import merged
 from support.restores import store_run
@@ -287,3 +288,13 @@ def test_recorder_follows_new_settings_unless_the_schedule_is_suspended() -> Non
     assert isinstance(step, Apply)
     assert plan_recorder(with_recorder(recorded(1), deployment=Workload(step.manifest), image="operator:2"))
     assert not plan_recorder(recorded(1, suspend=True))
+
+
+def test_only_the_download_of_a_replay_test_gets_the_private_keys() -> None:
+    encryption = {"recipients": [RECIPIENT], "identityRef": {"name": "age-keys"}}
+    run = find_due_test(recorded(2, verify="Restore", encryption=encryption))
+    assert run
+    pod = run.task.build_pod("agent", {})["spec"]
+    names = [container["name"] for container in (*pod["initContainers"], *pod["containers"])]
+    assert names == ["fetch", "restore", "etcd", "store"]
+    assert containers_with_secret(pod, "age-keys") == ["fetch"]
