@@ -143,7 +143,6 @@ async def test_history_and_free_pages_do_not_count_against_the_quota(pod: Pod) -
 
 
 async def test_quota_applies_to_a_backup_with_a_manifest(pod: Pod) -> None:
-    pod.monkeypatch.delenv(IMPORT_VARIABLE)
     await store_backup(pod.folder, LARGE)
     pod.monkeypatch.setenv(NAME_VARIABLE, "nightly")
     pod.monkeypatch.delenv(IMPORT_VARIABLE)
