@@ -8,6 +8,7 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
+from etcd_operator.core.catalog.timelines import KnownCluster, Timeline, Timelines
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -75,3 +76,9 @@ def forked(parent: str, revision: int | None, child: str, minute: int, *, replac
 
 def accepted(cluster_id: str, minute: int) -> tuple[str, ...]:
     return (Acceptance(cluster_id=cluster_id, time=at(minute)).entry,)
+
+
+def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:
+    """Return the heads that have data and are not the cluster's present timeline, oldest first."""
+    timelines = Timelines.of(catalog, cluster)
+    return [head for head in timelines.heads() if timelines.has_data(head) and head.cluster_id != cluster.cluster_id]

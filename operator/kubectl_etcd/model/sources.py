@@ -19,7 +19,7 @@ from etcd_operator.api.encryption import Encryption
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
-from etcd_operator.core.backup.restorable import acceptance_of
+from etcd_operator.core.backup.restorable import accepted_entries
 from etcd_operator.core.backup.restore_history import forks, former_cluster_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.store_access import store_identity, store_url
@@ -86,7 +86,7 @@ class Inventory:
 
     def known_cluster(self, name: str) -> KnownCluster:
         status = next((cluster.status for cluster in self.clusters if cluster.metadata.name == name), None)
-        accepted = (choice.entry for choice in map(acceptance_of, self.backups_of(name)) if choice)
+        accepted = (entry for backup in self.backups_of(name) for entry in accepted_entries(backup))
         return known_cluster_of(f"{self.namespace}/{name}", status, accepted)
 
     def query(self, place: Place, cluster: str | None, command: str) -> Query:

@@ -183,15 +183,6 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
             "may not restore",
             [resource(kind, None, **{"from": {field: THEIRS}}) for kind in ("EtcdRestore", "EtcdKeyRestore")],
         )
-    other_backup = {"from": {"scheduleRef": MINE, **THEIRS}}
-    yield (
-        "backup that you may not restore",
-        [
-            resource("EtcdRestore", None, **other_backup),
-            resource("EtcdKeyRestore", None, **other_backup),
-            resource("EtcdCluster", bootstrap=other_backup),
-        ],
-    )
     yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret x-client", [resource("ApiServerBinding", overrides=overrides_to("x"))]

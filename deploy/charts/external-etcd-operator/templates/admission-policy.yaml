@@ -276,16 +276,6 @@ spec:
       for permission to get all Secrets in the namespace.
     reason: Forbidden
   {{- end }}
-  # A name can select any backup in the schedule's store, including that of another cluster.
-  - expression: >-
-      variables.sources.all(source, !has(source.scheduleRef) || !has(source.name)
-      || authorizer.group('externaletcd.io').resource('etcdbackups').namespace(request.namespace)
-      .name(source.name).check('restore').allowed()
-      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed())
-    message: >-
-      The name selects a backup that you may not restore. Remove it, or ask for the verb restore on it in etcdbackups,
-      or for permission to get all Secrets in the namespace.
-    reason: Forbidden
   # A claim can have any data too: it may be the volume of a member, or the snapshot of a migration. The exception is the
   # file that the plugin uploads for the cluster that is restored in place.
   - expression: >-

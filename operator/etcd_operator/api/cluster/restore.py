@@ -44,6 +44,8 @@ class RestoreRequest(ApiModel):
     """Time on the API server's clock from which the members no longer switch to the requested data."""
     cluster_id: Annotated[str | None, Field(alias="clusterID")] = None
     """etcd cluster ID of the data that the request may replace."""
+    selected_at: Time | None = None
+    """Time when the data was the latest in its store. The request does not give up what was stored afterward."""
     accepted_at: Time | None = None
     """Time until which the user has chosen this data over all other histories of the cluster in its stores."""
     only_if_empty: bool | None = None

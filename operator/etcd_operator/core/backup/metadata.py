@@ -6,6 +6,7 @@ EtcdBackups use the same name in a store, the name belongs to the one whose UID 
 
 import hashlib
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
@@ -121,15 +122,19 @@ class BackupManifest:
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
             parse_timestamp(manifest.started_at)
+            parse_timestamp(manifest.completed_at)
         except (KeyError, TypeError, ValueError) as error:
             raise UnreadableManifestError(f"The backup manifest cannot be read: {error}.") from None
-        for item in (manifest.snapshot_bytes, manifest.stored_bytes, manifest.revision, manifest.keys):
-            if not isinstance(item, int) or item < 0:
+        sizes = (manifest.snapshot_bytes, manifest.stored_bytes)
+        for item in (*sizes, manifest.revision, manifest.latest_revision, manifest.keys):
+            if not isinstance(item, int) or not 0 <= item < 2**63:
                 raise UnreadableManifestError(f"The backup manifest contains an invalid number: {item!r}.")
         # These fields are shown in terminals, and anyone who can write to the store can set them.
         texts = (manifest.backup, manifest.namespace, manifest.cluster, manifest.cluster_id, manifest.etcd_version)
         if not all(isinstance(text, str) and text.isprintable() for text in (*texts, manifest.verification_error)):
             raise UnreadableManifestError("The backup manifest contains invalid text.")
+        if not re.fullmatch("[0-9a-f]{1,16}", manifest.cluster_id):
+            raise UnreadableManifestError("The backup manifest contains an invalid cluster ID.")
         return manifest
 
 

@@ -133,15 +133,12 @@ def damaged_backup_status(backup: EtcdBackup, cause: str, at: datetime) -> EtcdB
     return backup.status.model_copy(update=update)
 
 
-def request_for(
-    source: RestoreSource, *, request: str, decryption: Decryption | None, accepted_at: datetime | None = None
-) -> RestoreRequest:
+def request_for(source: RestoreSource, *, request: str, decryption: Decryption | None) -> RestoreRequest:
     """Build the request, with the ID `request`, that asks an EtcdCluster to restore the source."""
     return RestoreRequest(
         id=request,
         location=source.location,
         decryption=decryption,
-        accepted_at=accepted_at,
         revision=source.revision,
         keys=source.keys,
         sha256=source.sha256,

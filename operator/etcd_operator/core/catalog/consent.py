@@ -2,6 +2,7 @@
 
 from datetime import datetime
 
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import AnyRestore
 from etcd_operator.api.source import Source
@@ -39,9 +40,11 @@ def check_related(restore: AnyRestore, selection: StoreRun, cluster: EtcdCluster
     return Problem(reason=RestoreReason.BACKUP_AMBIGUOUS, message=message)
 
 
-def accepted_at(source: Source, requested_at: datetime | None) -> datetime | None:
-    """Return the time until which the user has chosen this source over all other histories, or None.
+def with_consent(request: RestoreRequest, source: Source, requested_at: datetime | None) -> RestoreRequest:
+    """Add which other data in the store the user has given up by asking for this source at that time.
 
     A refusal gives each candidate as a name and a revision. No other form shows that the user has seen the others.
     """
-    return requested_at if source.name and source.revision else None
+    if source.name and source.revision:
+        return request.model_copy(update={"accepted_at": requested_at})
+    return request.model_copy(update={"selected_at": requested_at}) if source.is_latest else request

@@ -125,12 +125,6 @@ def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: d
     return is_recent and refusal.code == ErrorCode.TARGET_NOT_RECOVERABLE
 
 
-def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:
-    """Return the heads that have data and are not the cluster's present timeline, oldest first."""
-    timelines = Timelines.of(catalog, cluster)
-    return [head for head in timelines.heads() if timelines.has_data(head) and head.cluster_id != cluster.cluster_id]
-
-
 def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate]:
     """Return the earlier backups because of which `select` refuses the latest point of the only head."""
     timelines = Timelines.of(catalog, cluster)
@@ -294,10 +288,15 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
             *(_describe_point(candidate, query) for candidate in candidates),
         )
-    if timeline_of_backup(point.base) != heads[0].name:
-        note = "The cluster was restored or recovered from this data, and the store has nothing that it wrote since."
-        return replace(point, note=note)
-    return point
+    return replace(point, note=_describe_surprise(point, heads[0]))
+
+
+def _describe_surprise(point: Point, head: Timeline) -> str:
+    if timeline_of_backup(point.base) != head.name:
+        return "The store has nothing that the cluster wrote since its last restore or recovery."
+    if point.base.safety_snapshot and not point.needs_replay:
+        return "This is the safety snapshot of an earlier restore. It has the data that the cluster had at that time."
+    return ""
 
 
 def _describe_unusable(catalog: Catalog) -> str:
@@ -307,13 +306,9 @@ def _describe_unusable(catalog: Catalog) -> str:
 
 
 def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
-    """Return the newest recoverable point of the first ancestor that has one.
-
-    A safety snapshot counts only for a parent, whose child has the data of that snapshot or later data.
-    """
+    """Return the newest recoverable point of the first ancestor that has one."""
     for ancestor in ancestry:
-        included = filter(ancestor.includes, catalog.bases)
-        bases = _restorable(base for base in included if not base.safety_snapshot or ancestor is not ancestry[0])
+        bases = _restorable(filter(ancestor.includes, catalog.bases))
         if not bases:
             continue
         revision = ancestor.limit(catalog.reach(bases[-1]))
@@ -386,11 +381,21 @@ def _find_held(
         for base in _restorable(filter(ancestor.includes, catalog.bases))
         if not base.safety_snapshot or base is point.base
     ]
-    if accepted_at:  # The comparison starts from the data that the user has accepted.
-        earlier = [index for index, base in enumerate(series) if parse_timestamp(base.started_at) <= accepted_at]
-        series = series[max(earlier, default=0) :]
+    if accepted_at:
+        series = _since_acceptance(series, ancestry, accepted_at)
     held = {contents.name for contents in compare_backups(list(map(_contents, series)), are_related=True).held}
     return [base for base in series if base.name in held]
+
+
+def _since_acceptance(
+    series: list[BackupManifest], ancestry: Sequence[Ancestor], time: datetime
+) -> list[BackupManifest]:
+    """Omit the backups that the user's acceptance has superseded. One that was chosen by restoring it remains."""
+    earlier = [base for base in series if parse_timestamp(base.started_at) < time]
+    later = series[len(earlier) :]
+    is_restored = any(item.includes(base) and item.revision for item in ancestry for base in earlier[-1:])
+    is_accepted_backup = bool(later) and parse_timestamp(later[0].started_at) == time
+    return [*earlier[-1:], *later] if is_restored and not is_accepted_backup else later
 
 
 def _contents(manifest: BackupManifest) -> Contents:

@@ -164,8 +164,8 @@ class Timelines:
         if is_own and timeline.cluster_id in former_cluster_ids(history):
             return True
         times = []
-        # For the parent's own EtcdCluster, a child with another name is a copy, and not a successor.
-        if is_own or timeline.cluster != self.known.key:
+        # A child with another name succeeds its parent only in its own eyes. To others, it may be a mere copy.
+        if is_own or cluster == self.known.key:
             times += [fork.time for fork in forks(history) if fork.parent == timeline.cluster_id]
         if is_own:
             times += [choice.time for choice in _choices(history) if choice.cluster_id != timeline.cluster_id]

@@ -252,6 +252,23 @@ def test_failover_is_the_latest(world: Simulation, is_recorded: bool) -> None:
     assert world.keys("a") == expected
 
 
+def test_standby_that_selected_its_data_long_ago_does_not_hide_later_writes(world: Simulation) -> None:
+    start_production(world)
+    production_id, site = cluster_id(world), world.open_site("a", FROM_SCHEDULE)
+    site.kubernetes.nodes.unschedulable |= {f"a-{number}-restore" for number in range(3)}
+    world.run(10, seconds=3)
+    expected = write_and_store(world)
+    lose_everything(world)
+    site.kubernetes.end_faults()
+    world.are_other_sites_faster = True
+    world.run(40, seconds=3)
+    assert backups_of(world, cluster_id(site))
+    world.close_other_sites()
+    candidates = request(world, "EtcdCluster", FROM_STORE)
+    assert request(world, "EtcdCluster", FROM_STORE | candidate_of(world, candidates, production_id)) == []
+    assert world.keys("a") == expected
+
+
 # --- The choice between histories
 
 

@@ -124,7 +124,7 @@ def test_retained_volumes_override_bootstrap_backup_with_a_warning() -> None:
     recreate_cluster(world, bootstrap=from_backup("old"))
     assert_restore_result(world, "Failed", has=late)
     assert "retained volumes of an earlier EtcdCluster" in world.restore["message"]
-    assert "EtcdRestore with clusterRef" in world.restore["message"]
+    assert "create an EtcdRestore" in world.restore["message"]
     assert (world.cluster_id, warnings(world)) == (now, 1)
     world.operator.restart()
     world.settle()

@@ -121,14 +121,12 @@ class Holdings:
     def last_point(self, timeline: Timeline, cluster: str = "") -> Point | None:
         """Return the last of the timeline's writes that the store has, even if no replay can reach it.
 
-        A safety snapshot of the timeline itself is left out, because it has data that the user asked to replace.
         With `cluster`, only the files of that EtcdCluster count.
         """
         for ancestor, limit in timeline.ancestry():
             if cluster not in ("", ancestor.cluster):
                 break
-            manifests = (backup.manifest for backup in self.backups(ancestor))
-            revisions = [item.revision for item in manifests if ancestor is not timeline or not item.safety_snapshot]
+            revisions = [backup.manifest.revision for backup in self.backups(ancestor)]
             revisions += (
                 int(min(span.last_revision, limit)) for span in self._writes(ancestor) if span.first_revision <= limit
             )

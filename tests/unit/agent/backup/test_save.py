@@ -35,8 +35,8 @@ class Sources:
     """Fake etcd clusters. Each sends the start of its snapshot, and the rest after `may_end` is set."""
 
     def __init__(self) -> None:
-        self.begun: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
-        self.may_end: dict[str, asyncio.Event] = {"one": asyncio.Event(), "two": asyncio.Event()}
+        self.begun: dict[str, asyncio.Event] = {"e1": asyncio.Event(), "e2": asyncio.Event()}
+        self.may_end: dict[str, asyncio.Event] = {"e1": asyncio.Event(), "e2": asyncio.Event()}
 
     async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, **_: Any) -> SnapshotSource:
         content = snapshot(cluster_id)
@@ -84,23 +84,23 @@ async def test_complete_backup_survives_concurrent_save_with_same_name(
     tmp_path: Path, sources: Sources, verify: str
 ) -> None:
     store = bucket_on(MemoryStore(), "tenant-a/")
-    late, first = begin(store, "two", verify=verify), begin(store, "one", verify=verify)
+    late, first = begin(store, "e2", verify=verify), begin(store, "e1", verify=verify)
     await asyncio.gather(*(item.wait() for item in sources.begun.values()))
-    sources.may_end["one"].set()
+    sources.may_end["e1"].set()
     result = await first
-    sources.may_end["two"].set()
+    sources.may_end["e2"].set()
     with pytest.raises(AgentError, match="Choose another name") as refused:
         await late
     assert not refused.value.retryable
     assert await fetch(store, "daily", tmp_path / "snapshot.db") == result
-    assert (tmp_path / "snapshot.db").read_bytes() == snapshot("one")
+    assert (tmp_path / "snapshot.db").read_bytes() == snapshot("e1")
     assert await store.get("daily.uid-two.db.zst") is None
 
 
 async def test_deleting_failed_backup_spares_concurrent_save_with_same_name(tmp_path: Path, sources: Sources) -> None:
     store = bucket_on(MemoryStore(), "tenant-a/")
-    running = begin(store, "one", verify="None")
-    sources.may_end["one"].set()
+    running = begin(store, "e1", verify="None")
+    sources.may_end["e1"].set()
     create = store.create
 
     async def after_a_deletion(name: str, content: bytes) -> bool:
@@ -126,8 +126,8 @@ async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypat
 
     monkeypatch.setattr(store, "get", answers)
     monkeypatch.setattr(saving, "find_source", finds)
-    sources.may_end["one"].set()
-    task = Task(name="daily", backup_uid="uid", cluster="a", cluster_id="one", verify="None")
+    sources.may_end["e1"].set()
+    task = Task(name="daily", backup_uid="uid", cluster="a", cluster_id="e1", verify="None")
     await save(task, store, EtcdClient(), progress)
     assert phases == ["Opening", "Connecting"]
 
@@ -141,9 +141,9 @@ async def test_deleting_missing_object_succeeds(tmp_path: Path) -> None:
 async def test_duplicate_runs_leave_matching_data_and_manifest(tmp_path: Path, sources: Sources) -> None:
     """A pod on a partitioned node keeps running after Kubernetes starts its replacement."""
     store = bucket_on(MemoryStore(), "tenant-a/")
-    cut_off, other = begin(store, "two", uid="uid"), begin(store, "one", uid="uid")
+    cut_off, other = begin(store, "e2", uid="uid"), begin(store, "e1", uid="uid")
     await asyncio.gather(*(item.wait() for item in sources.begun.values()))
-    for cluster, run in (("one", other), ("two", cut_off)):
+    for cluster, run in (("e1", other), ("e2", cut_off)):
         sources.may_end[cluster].set()
         await run
     await fetch(store, "daily", tmp_path / "snapshot.db")
@@ -160,19 +160,19 @@ async def test_failed_readback_writes_no_manifest(sources: Sources) -> None:
         await store.put(name, bytes(stored))
 
     store.write = write_corrupted  # type: ignore[method-assign]
-    sources.may_end["one"].set()
+    sources.may_end["e1"].set()
     with pytest.raises(AgentError, match="stored backup is damaged") as failed:
-        await begin(store, "one")
+        await begin(store, "e1")
     assert not failed.value.retryable
     assert await store.get("daily.json") is None
 
 
-ORIGINAL = Task(name="daily", backup_uid="uid-one", namespace="home", cluster="a", cluster_id="one")
+ORIGINAL = Task(name="daily", backup_uid="uid-one", namespace="home", cluster="a", cluster_id="e1")
 
 
 async def store_with_backup(sources: Sources) -> Bucket:
     store = bucket_on(MemoryStore(), "")
-    sources.may_end["one"].set()
+    sources.may_end["e1"].set()
     await save(ORIGINAL, store, EtcdClient(), Progress())
     return store
 
@@ -181,7 +181,7 @@ async def store_with_backup(sources: Sources) -> Bucket:
     "task",
     [
         replace(ORIGINAL, backup_uid="new"),
-        replace(ORIGINAL, backup_uid="new", cluster_id="two", history=["one/replaced"]),
+        replace(ORIGINAL, backup_uid="new", cluster_id="e2", history=["e1/replaced"]),
         replace(ORIGINAL, cluster_id="", lookup_only=True),
     ],
 )
@@ -194,7 +194,7 @@ async def test_recreated_backup_finds_and_verifies_its_stored_backup(sources: So
 
 
 @pytest.mark.parametrize(
-    "change", [{"namespace": "copy"}, {"cluster": "b"}, {"cluster_id": "two"}, {"lookup_only": True}]
+    "change", [{"namespace": "copy"}, {"cluster": "b"}, {"cluster_id": "e2"}, {"lookup_only": True}]
 )
 async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: dict[str, Any]) -> None:
     store = await store_with_backup(sources)
@@ -240,8 +240,8 @@ async def test_staging_for_a_migration_waits_until_the_backup_exists(
     monkeypatch.setenv(NAME_VARIABLE, "daily")
     staging = asyncio.create_task(stage.download_snapshot(tmp_path, "restored", None, 2**31, wait=True))
     assert not (await asyncio.wait({staging}, timeout=0.05))[0]
-    sources.may_end["one"].set()
-    await begin(store, "one")
+    sources.may_end["e1"].set()
+    await begin(store, "e1")
     assert (await staging)["revision"] == 7
 
 
@@ -250,8 +250,8 @@ async def test_save_is_retried_if_a_conflicting_manifest_cannot_be_found(
 ) -> None:
     store = bucket_on(MemoryStore(), "tenant-a/")
     monkeypatch.setattr(store, "create", AsyncMock(return_value=False))
-    sources.may_end["one"].set()
+    sources.may_end["e1"].set()
     with pytest.raises(AgentError, match="created and then deleted") as raised:
-        await begin(store, "one")
+        await begin(store, "e1")
     assert raised.value.retryable
     assert await store.get("daily.json") is None

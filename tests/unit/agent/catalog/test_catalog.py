@@ -52,7 +52,7 @@ async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> Non
     [
         ({}, "a-second"),
         ({"cluster_id": "e2", "history": ["e1/replaced", "e1.1000.e2.1/source"]}, "a-second"),
-        ({"safety_snapshot": True}, "z-first"),
+        ({"safety_snapshot": True}, "a-second"),
     ],
     ids=["later", "restored", "safety snapshot"],
 )
@@ -111,7 +111,19 @@ async def test_verification_finds_damage(store: Folder, tmp_path: Path) -> None:
     assert "truncated" in (await verify_backup(store, backup)).problem
 
 
-@pytest.mark.parametrize("changes", [{"keys": -1}, {"revision": 1.5}, {"cluster": "\x1b[2J"}, {"cluster": 1}])
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"keys": -1},
+        {"keys": 2**63},
+        {"revision": 1.5},
+        {"latest_revision": "1"},
+        {"cluster": "\x1b[2J"},
+        {"cluster": 1},
+        {"cluster_id": "not hexadecimal"},
+        {"completed_at": "invalid"},
+    ],
+)
 async def test_forged_manifest_with_a_valid_digest_is_unreadable(store: Folder, changes: dict[str, Any]) -> None:
     (backup,) = (await read_catalog(store)).backups
     assert backup.manifest

@@ -44,7 +44,7 @@ DATA_NAME = "daily.uid.db.zst.age"
 @pytest.fixture(autouse=True)
 def fake_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
     sources = test_save.Sources()
-    sources.may_end["one"].set()
+    sources.may_end["e1"].set()
     monkeypatch.setattr(test_save, "snapshot", lambda _: SNAPSHOT)
     monkeypatch.setattr(saving, "find_source", sources.find)
 
@@ -62,7 +62,7 @@ async def save_backup(store: Folder, **differs: Any) -> dict[str, Any]:
         "recipients": [RECIPIENT],
         **differs,
     }
-    return await save(Task(cluster_id="one", **fields), store, EtcdClient(), Progress())
+    return await save(Task(cluster_id="e1", **fields), store, EtcdClient(), Progress())
 
 
 def matching(folder: Path, pattern: str) -> list[Path]:

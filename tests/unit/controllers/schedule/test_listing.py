@@ -11,13 +11,14 @@ from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.controllers.schedule.observe import fetch_report
 from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
-from etcd_operator.controllers.schedule.plan.rules import obsolete_backups, validated_timetable
+from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, validated_timetable
 from etcd_operator.controllers.schedule.state.observation import Observation, RecorderState
 from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.presence import MAX_REPORTED
 from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span
+from etcd_operator.core.steps import Delete
 from support.schedules import NOW
 from unit.controllers.schedule.test_recorder import patched, recorded, with_backup, with_recorder
 
@@ -56,6 +57,14 @@ def test_lost_last_backup_is_replaced_without_a_recorder(changes: dict[str, Any]
     assert find_extra_base(with_backup(failed, 1, **changes))
     assert not find_extra_base(with_backup(failed, 0, **changes))
     assert not find_extra_base(patched(with_backup(failed, 1, **changes), spec={"suspend": True}))
+
+
+def test_expiry_of_a_missing_backup_deletes_no_file() -> None:
+    observed = with_backup(recorded(2), 0, good=False, presence=replace(COMPLETED, is_present=False))
+    missing = observed.backups[0]
+    assert expire_backup(observed, missing, [missing]) == (
+        Delete(kind="EtcdBackup", name=missing.name, uid=missing.uid),
+    )
 
 
 def with_history(observed: Observation, cluster_id: str, *, age: timedelta = timedelta()) -> Observation:

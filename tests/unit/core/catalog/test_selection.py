@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
-from etcd_operator.core.catalog.selection import Point, Query, find_other_histories, select
+from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, parse_result
 from etcd_operator.core.kube.timestamps import timestamp
-from support.catalogs import accepted, at, backup, catalog, forked, name_at, segments
+from support.catalogs import accepted, at, backup, catalog, find_other_histories, forked, name_at, segments
 
 NOW = at(10_000)
 #: Two backups of production, and its writes until minute 90.
@@ -69,12 +69,20 @@ def test_manual_backup_counts_but_is_no_preferred_base() -> None:
 
 @pytest.mark.parametrize(
     "fields",
-    [{"safety_snapshot": True}, {"corrupt": True}, {"verification_error": "A key differs.", "problem": "It differs."}],
+    [{"corrupt": True}, {"verification_error": "A key differs.", "problem": "It differs."}],
     ids=str,
 )
 def test_backup_that_is_not_meant_to_be_restored_is_not_the_latest(fields: dict[str, Any]) -> None:
     assert point(catalog(*PRODUCTION, backup("a1", 95, 310))) == (name_at(95), 310)
     assert point(catalog(*PRODUCTION, backup("a1", 95, 310, **fields))) == (name_at(60), 300)
+
+
+def test_safety_snapshot_of_a_restore_that_did_not_run_has_the_latest_writes() -> None:
+    result = select(catalog(*PRODUCTION, backup("a1", 95, 310, safety_snapshot=True)), query(), NOW)
+    assert isinstance(result, Point)
+    assert (result.revision, "safety snapshot" in result.note) == (310, True)
+    wiped = backup("a1", 95, 310, safety_snapshot=True, keys=3)
+    assert candidates(catalog(*PRODUCTION, wiped)) == [(name_at(60), 200), (name_at(95), 310)]
 
 
 def test_backup_of_a_lagging_member_is_not_the_latest() -> None:
@@ -103,9 +111,9 @@ def without_manifest(minute: int) -> StoredBackup:
     return StoredBackup(name=name_at(minute), time=timestamp(at(minute)), manifest=None, problem="It has no manifest.")
 
 
-def test_lost_manifest_is_not_hidden_by_a_later_safety_snapshot() -> None:
+def test_later_safety_snapshot_has_the_writes_of_a_backup_without_a_manifest() -> None:
     stored = catalog(PRODUCTION[0], without_manifest(60), backup("a1", 70, 210, safety_snapshot=True))
-    assert candidates(stored) == [(name_at(0), 100)]
+    assert point(stored) == (name_at(70), 210)
 
 
 def test_lost_manifest_of_a_parent_matters_unless_the_child_started_before_it() -> None:
@@ -144,6 +152,11 @@ def test_accepted_mass_deletion_is_known_from_the_annotation_or_from_the_next_ba
     assert point(catalog(*WIPED), query(history=accepted("a1", 60))) == (name_at(60), 200)
     assert point(catalog(*WIPED, backup("a1", 70, 210, keys=3, history=accepted("a1", 60)))) == (name_at(70), 210)
     assert candidates(catalog(*WIPED), query(history=accepted("a1", 0)))
+
+
+def test_acceptance_outlives_the_accepted_backup() -> None:
+    later = backup("a1", 70, 210, keys=3, history=accepted("a1", 60))
+    assert point(catalog(WIPED[0], later)) == (name_at(70), 210)
 
 
 @pytest.mark.parametrize(("first_keys", "second_keys"), [(100, 3), (3, 100)], ids=["deleted", "grown"])
@@ -263,6 +276,7 @@ def test_standby_that_stores_nothing_follows_production() -> None:
 def test_copy_with_another_name_does_not_succeed_the_original() -> None:
     stored = catalog(PRODUCTION[0], backup("b1", 61, 9000, cluster="b", history=forked("a1", 100, "b1", 30)))
     assert len(candidates(stored, query(key="ns/a"))) == 2
+    assert len(candidates(stored, query(key="recovery/a"))) == 2
     assert point(stored, query(key="ns/a", schedule="s")) == (name_at(0), 100)
     assert point(stored, query(key="ns/b")) == (name_at(61), 9000)
 

@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.source import Source
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.catalog.consent import accepted_at, check_related
+from etcd_operator.core.catalog.consent import check_related, with_consent
 from etcd_operator.core.catalog.selection import Point, Query
 from etcd_operator.core.catalog.selection_pod import selected_source, selection_run
 from etcd_operator.core.kube.conditions import as_json
@@ -107,4 +108,5 @@ def test_pod_has_the_egress_limits_of_the_cluster_that_gets_the_data() -> None:
     ("point", "is_choice"), [({"name": "b", "revision": 7}, True), ({"name": "b"}, False), ({"revision": 7}, False)]
 )
 def test_only_the_form_of_a_candidate_chooses_between_histories(point: dict[str, Any], is_choice: bool) -> None:
-    assert accepted_at(Source.model_validate(STORE | point), NOW) == (NOW if is_choice else None)
+    request = with_consent(RestoreRequest(id="r"), Source.model_validate(STORE | point), NOW)
+    assert request.accepted_at == (NOW if is_choice else None)

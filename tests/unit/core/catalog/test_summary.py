@@ -14,12 +14,12 @@ from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.core.backup.presence import MAX_EXPECTED, decode_presence, fingerprint
 from etcd_operator.core.catalog.listing import Catalog
-from etcd_operator.core.catalog.selection import Query, describe_candidates, describe_histories, find_other_histories
+from etcd_operator.core.catalog.selection import Query, describe_candidates, describe_histories
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories, parse_summary
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.helper.protocol import Succeeded, data_name, parse_result
-from support.catalogs import START, accepted, backup, catalog, forked, name_at, segments
+from support.catalogs import START, accepted, backup, catalog, find_other_histories, forked, name_at, segments
 from support.stored_backups import save_backup
 
 NAME_ONLY = KnownCluster(key="ns/a")

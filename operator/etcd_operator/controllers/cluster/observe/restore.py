@@ -22,7 +22,7 @@ from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.restorable import request_for
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.catalog.consent import accepted_at
+from etcd_operator.core.catalog.consent import with_consent
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe
 from etcd_operator.core.helper.progress import TaskProgress
@@ -84,8 +84,8 @@ class RestoreObserver:
         identity = await read_identity(self._kube, cluster.metadata.namespace, decryption)
         if problem := identity_problem(selected.location.stored_name, selected.recipients or (), identity):
             return InitialData(run=run, source=selected, problem=problem)
-        accepted = accepted_at(source, run.pod.created_at if run and run.pod else None)
-        request = request_for(selected, request=BOOTSTRAP_REQUEST_ID, decryption=decryption, accepted_at=accepted)
+        request = request_for(selected, request=BOOTSTRAP_REQUEST_ID, decryption=decryption)
+        request = with_consent(request, source, run.pod.created_at if run and run.pod else None)
         failure = staging_failure(cluster.status.restore, selected)
         marks = await find_damage_marks(self._kube, cluster, selected, failure, now)
         return InitialData(run=run, source=selected, request=request, damage_marks=marks)

@@ -23,7 +23,7 @@ from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for,
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import delete_store_pod
-from etcd_operator.core.catalog.consent import accepted_at
+from etcd_operator.core.catalog.consent import with_consent
 from etcd_operator.core.kube.conditions import Event, find_condition
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
@@ -326,8 +326,8 @@ def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
 def _submit_request(observed: Observation) -> Outcome:
     assert isinstance(observed.source, RestoreSource)
     spec = observed.restore.spec
-    accepted = accepted_at(spec.from_, observed.restore.metadata.creation_timestamp)
-    request = request_for(observed.source, request=observed.id, decryption=spec.decryption, accepted_at=accepted)
+    request = request_for(observed.source, request=observed.id, decryption=spec.decryption)
+    request = with_consent(request, spec.from_, observed.restore.metadata.creation_timestamp)
     if observed.restore.is_for_migration:
         request = request.model_copy(update={"for_migration": True})
     else:

@@ -80,6 +80,8 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
 
 def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> tuple[Step, ...]:
     """Delete one of the `deleted` backups, with the segments that no remaining base needs."""
+    if record.is_missing:  # Its files can return, and retention has not considered what they are worth.
+        return (Delete(kind="EtcdBackup", name=record.name, uid=record.uid),)
     if not observed.has_segments:
         return delete_backup(record)
     remaining = [item for item in observed.good_backups if item.cluster_id == record.cluster_id and item not in deleted]
@@ -119,5 +121,5 @@ def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tupl
 
 def paused_for_replay(user: str) -> Problem:
     """Explain why no backup expires. `user` is the kind and name of the object that has yet to select its backup."""
-    message = f"No backup expires while {user} recovers a point in time. If it is stuck, correct or delete it."
+    message = f"No backup expires while {user} selects its data. If it is stuck, correct or delete it."
     return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=message)

@@ -184,7 +184,10 @@ def _describe_fork(state: ClusterState, restore: PendingRestore, cluster_id: str
     if restore.rollback and undone:
         return Fork(parent=undone.previous_cluster_id, revision=None, child=cluster_id, time=now)
     parent = restore.source_cluster_id or f"unknown-{restore.directory_id}"
-    return Fork(parent=parent, revision=restore.revision, child=cluster_id, time=now)
+    request = pending_restore_request(state)
+    # Staging can wait for days. What a parent elsewhere stores meanwhile must remain a history of its own.
+    selected_at = request.selected_at if request and parent != state.applied.cluster_id else None
+    return Fork(parent=parent, revision=restore.revision, child=cluster_id, time=selected_at or now)
 
 
 def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_id: str) -> set[str]:

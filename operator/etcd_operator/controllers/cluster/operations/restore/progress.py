@@ -45,7 +45,7 @@ CUTOVER_GRACE_PERIOD = timedelta(seconds=60)
 #: Reported if a cluster should have been created from a backup but adopted existing data.
 BACKUP_SKIPPED_MESSAGE = (
     "The backup in spec.bootstrap.from was not restored. The cluster uses the retained volumes of an earlier "
-    "EtcdCluster with this name. To restore the backup, create an EtcdRestore with clusterRef, or delete this "
+    "EtcdCluster with this name. To restore the backup, create an EtcdRestore, or delete this "
     "EtcdCluster and its PersistentVolumeClaims and create it again."
 )
 _UNCHANGED_MESSAGE = "The cluster's data is unchanged."
@@ -75,7 +75,7 @@ def describe_unexpected_data(state: ClusterState) -> str | None:
         return None
     accept = f"To keep the current data, annotate the EtcdCluster with {ACCEPT_DATA}={applied.cluster_id}."
     if applied.restored and applied.restored.phase == "Failed":
-        remedy = "To replace the data, create an EtcdRestore with clusterRef."
+        remedy = "To replace the data, create an EtcdRestore."
         return sentences("The restored data failed verification.", applied.restored.problem, remedy, accept)
     return sentences(BACKUP_SKIPPED_MESSAGE, accept) if is_bootstrap_backup_skipped(state) else None
 
@@ -299,7 +299,7 @@ def _describe_remedies(state: ClusterState) -> str:
     """Describe the user's options after a restore with a bad result."""
     restored = state.applied.restored
     if restored is None or restored.rollback or not rollback_sources(state):  # A rollback cannot be rolled back.
-        return "To replace the data, create an EtcdRestore with clusterRef."
+        return "To replace the data, create an EtcdRestore."
     return (
         "To return to the pre-restore data, set spec.rollback: true in this EtcdRestore. "
         "To restore another backup, delete this EtcdRestore and create a new one."

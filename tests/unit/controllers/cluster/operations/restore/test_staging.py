@@ -471,7 +471,7 @@ def test_key_count_mismatch_fails_and_suggests_rollback() -> None:
 
 def test_rollback_is_not_suggested_after_bootstrap_from_backup() -> None:
     result = progress(apply_record(replace(restored(previous_cluster_id=""), restored_keys=keys(1, 1, 1, count=6))))
-    assert (result.phase, "an EtcdRestore with clusterRef" in result.message) == ("Failed", True)
+    assert (result.phase, "create an EtcdRestore" in result.message) == ("Failed", True)
     assert "spec.rollback" not in result.message
 
 
