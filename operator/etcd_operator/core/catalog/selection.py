@@ -108,7 +108,9 @@ class Candidate:
 def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
     """Return the point that the query means, or why there is none."""
     if catalog.is_empty:
-        return _refuse(ErrorCode.STORE_EMPTY, "The store has no backup. Check its prefix or path.")
+        return _refuse(
+            ErrorCode.STORE_EMPTY, "The store has no backup. Check its prefix or path, or use another source."
+        )
     catalog = query.part_of(catalog)
     if query.name:
         return _select_named(catalog, query)
@@ -302,7 +304,7 @@ def _describe_surprise(point: Point, head: Timeline) -> str:
 def _describe_unusable(catalog: Catalog) -> str:
     if unusable := [backup for backup in catalog.backups if backup.problem]:
         return f"Backup {unusable[-1].name} cannot be used. {unusable[-1].problem}"
-    return "Check its prefix or path. A safety snapshot is restored only by its name."
+    return "Check its prefix or path, or use another source. A safety snapshot is restored only by its name."
 
 
 def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:

@@ -139,6 +139,11 @@ def test_segments_without_any_base_are_not_an_empty_store() -> None:
     assert refusal(catalog(backup("b1", 0, 1, cluster="b")), query(schedule="s")).code == ErrorCode.BACKUP_NOT_FOUND
 
 
+@pytest.mark.parametrize("stored", [catalog(), catalog(backup("b1", 0, 1, cluster="b"))], ids=["empty", "foreign"])
+def test_refusal_without_a_candidate_says_what_to_change(stored: Catalog) -> None:
+    assert ", or use another source" in refusal(stored, query(schedule="s")).message
+
+
 # --- A mass deletion
 
 WIPED = (backup("a1", 0, 100), backup("a1", 60, 200, keys=3))
