@@ -6,8 +6,11 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
+from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.names import ACCEPT_DATA, PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject
@@ -190,7 +193,7 @@ def test_drill_is_reported_again_if_it_writes_after_the_acceptance(world: Simula
     second = store_backup_of_drill(world, last_backup(world))
     run_schedule(world)
     assert (is_paused(world), printed_source(world)["name"]) == (True, second)
-    assert restore(world, FROM_SCHEDULE) == "Failed"
+    assert isinstance(select(run_async(read_catalog(world.bucket)), Query(), world.now), Failed)
 
 
 def test_reported_history_causes_no_further_writes(world: Simulation) -> None:
