@@ -193,6 +193,42 @@ def test_revert_removes_the_overrides_from_nodes_and_kubeadm_config(scenario: Sc
     assert OVERRIDES_FLAG not in kubeadm_config(scenario)
 
 
+def replace_binding(scenario: Scenario, *clusters: str) -> None:
+    """Let the binding separate Events into `e`, delete it without a revert, and create one with these overrides."""
+    add_third_cluster(scenario.host)
+    set_overrides(scenario.host, "e")
+    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
+    del scenario.host.objects["ApiServerBinding", "ns", "b"]
+    scenario.bind(deletionPolicy="Revert", overrides=overrides(*clusters))
+    scenario.host.named("ApiServerBinding", "b")["metadata"]["uid"] = "second binding"
+
+
+def revert(scenario: Scenario) -> None:
+    delete_binding(scenario)
+    host = scenario.host
+    scenario.run_operator(CrashPoint(), lambda _: not host.named("ApiServerBinding", "b")["metadata"].get("finalizers"))
+
+
+@pytest.mark.parametrize(("clusters", "url"), [((), None), (("f",), THIRD_URL), (("e",), EXTERNAL_URL)])
+def test_revert_does_not_return_nodes_to_a_released_events_cluster(
+    scenario: Scenario, clusters: tuple[str, ...], url: str | None
+) -> None:
+    replace_binding(scenario, *clusters)
+    scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, url and f"/events#{url}"))
+    revert(scenario)
+    is_kept = url == EXTERNAL_URL
+    assert node_overrides(scenario) == [f"/events#{url}" if is_kept else None] * 3
+    assert (OVERRIDES_FLAG in kubeadm_config(scenario)) == is_kept
+
+
+def test_revert_during_a_change_of_overrides_treats_all_nodes_alike(scenario: Scenario) -> None:
+    replace_binding(scenario, "f")
+    scenario.run_operator(CrashPoint(), lambda _: f"/events#{THIRD_URL}" in node_overrides(scenario))
+    revert(scenario)
+    assert not any(node_overrides(scenario))
+    assert OVERRIDES_FLAG not in kubeadm_config(scenario)
+
+
 def test_kubeadm_nodes_change_to_another_cluster(scenario: Scenario) -> None:
     add_third_cluster(scenario.host)
     set_overrides(scenario.host, "e")

@@ -83,7 +83,8 @@ def _revert_nodes(observed: Observation) -> BindingPlan:
         case BindingPlan(waiting=waiting):
             return replace(RETRY, waiting=f"{waiting} {_RETAIN_HINT}")
         case None:
-            patch = kubeadm_revert_patch(observed.kubeadm_config, observed.identity)
+            drops_overrides = kubeadm.has_dropped_overrides(observed)
+            patch = kubeadm_revert_patch(observed.kubeadm_config, observed.identity, drops_overrides=drops_overrides)
             event = Event(
                 type="Normal", reason="Reverted", message="Restored the original etcd arguments on all nodes."
             )

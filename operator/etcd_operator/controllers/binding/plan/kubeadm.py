@@ -40,6 +40,7 @@ from etcd_operator.core.apiserver.arguments import (
     normalize_prefix,
     split_servers,
 )
+from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
 from etcd_operator.core.apiserver.reasons import COMPARISON_REASONS, Reason
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, TLS_FILES_BY_FLAG, Result, Task
 from etcd_operator.core.helper.pod import Purpose, task_of
@@ -202,6 +203,11 @@ def plan_revert_step(observed: Observation) -> NodeStep | None:
     return next((DeleteAgent(node=node.name, pod=pod) for node, pod in own_agents), None)
 
 
+def has_dropped_overrides(observed: Observation) -> bool:
+    """Return whether the binding has a cluster for Events that no node uses. Raises `UnreadableArgumentsError`."""
+    return bool(observed.binding.status.overrides) and not any(OVERRIDES_FLAG in node.flags for node in observed.nodes)
+
+
 def _has_just_finished(observed: Observation, pod: Pod) -> bool:
     """Return whether the agent finished so recently that the mirror pod may not show its change yet."""
     return has_finished(pod) and time_since_finish(observed, pod) < _MIRROR_POD_LAG
@@ -211,10 +217,18 @@ def _original_flags_by_node(observed: Observation) -> dict[str, dict[str, str | 
     """Return the original flags of each node that uses this etcd because of the binding, by node name."""
     names = sorted(ETCD_FLAGS.intersection(published_flags(observed.binding.status.arguments)))
     annotated_nodes = [node for node in observed.nodes if node.annotations.get(BOUND_BY) == observed.identity]
-    if not annotated_nodes and original_flags(observed.kubeadm_config, observed.identity) is None:
-        return {}
     affected_nodes = [node for node in observed.nodes if node in annotated_nodes or uses_cluster(observed, node)]
-    return {node.name: parse_original_flags(_original_flags_json(observed, node, names)) for node in affected_nodes}
+    overrides = {node.flags.get(OVERRIDES_FLAG) for node in affected_nodes}
+    is_split = bool(observed.binding.status.overrides) and len(overrides) > 1
+    if not annotated_nodes and not is_split and original_flags(observed.kubeadm_config, observed.identity) is None:
+        return {}
+    originals = {
+        node.name: parse_original_flags(_original_flags_json(observed, node, names)) for node in affected_nodes
+    }
+    if len(overrides | {flags.get(OVERRIDES_FLAG) for flags in originals.values()}) <= 1:
+        return originals
+    # The original etcd for Events may be deleted by now, and an API server would then not start.
+    return {name: flags | {OVERRIDES_FLAG: None} for name, flags in originals.items()}
 
 
 def _is_reverted(observed: Observation, node: ControlPlaneNode, original: Mapping[str, str | None]) -> bool:

@@ -127,20 +127,23 @@ def _original_settings(config_map: Manifest, identity: str) -> dict[str, Any] | 
     return parse_json_annotation(ORIGINAL, map_annotations[ORIGINAL])
 
 
-def kubeadm_revert_patch(config_map: Manifest, identity: str) -> Manifest | None:
+def kubeadm_revert_patch(config_map: Manifest, identity: str, *, drops_overrides: bool = False) -> Manifest | None:
     """Build the merge patch that restores the original etcd settings, or return None if this binding recorded none.
 
-    Raises ValueError if the annotation is unreadable.
+    An earlier --etcd-servers-overrides is never restored, because its etcd may be deleted by now. The present one is
+    removed with `drops_overrides`. Raises ValueError if the annotation is unreadable.
     """
     current, saved_settings = _read(config_map), _original_settings(config_map, identity)
-    if current is None or saved_settings is None:
+    if current is None:
         return None
-    after = {key: value for key, value in current.items() if key != "etcd"}
+    after = _with_argument(current, OVERRIDES_FLAG, None) if drops_overrides else current
+    if saved_settings is None:
+        return None if after == current else _patch(config_map, after, None, None)
+    after = {key: value for key, value in after.items() if key != "etcd"}
     if saved_settings.get("etcd") is not None:
         after["etcd"] = saved_settings["etcd"]
-    for key, flag in ((_COMPACTION_KEY, COMPACTION_FLAG), (_OVERRIDES_KEY, OVERRIDES_FLAG)):
-        if key in saved_settings:
-            after = _with_argument(after, flag, saved_settings[key])
+    if _COMPACTION_KEY in saved_settings:
+        after = _with_argument(after, COMPACTION_FLAG, saved_settings[_COMPACTION_KEY])
     return _patch(config_map, _with_argument(after, _PREFIX_FLAG, saved_settings.get("prefix")), None, None)
 
 
