@@ -343,7 +343,8 @@ def _record_stray_writes(observed: Observation, plan: BindingPlan) -> tuple[Step
 def _combine(precondition: Problem | None, rejection: Problem | None) -> Problem | None:
     """Keep a failed precondition from hiding that a restart or a record is missing too."""
     if precondition and rejection:
-        return replace(precondition, message=sentences(rejection.message, precondition.message))
+        message = sentences(rejection.message, precondition.message)
+        return replace(precondition, message=message, transient=precondition.transient and rejection.transient)
     return precondition or rejection
 
 

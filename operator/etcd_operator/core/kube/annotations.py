@@ -22,7 +22,7 @@ USER_ANNOTATIONS = {
     n.FORCE_CA_ROTATION: "EtcdCluster",
     n.SKIP_ADMISSION_CHECK: "EtcdCluster",
     n.REPLACE_VOLUME: "EtcdCluster",
-    n.ACCEPT_DATA: "EtcdCluster or EtcdBackup or ApiServerBinding",
+    n.ACCEPT_DATA: "EtcdCluster or EtcdBackup",
     n.APPROVE_ROLLOUT: "EtcdCluster",
     n.SKIP_ROLLOUT: "EtcdCluster",
     n.ROLLOUT_ORDER: "EtcdCluster",

@@ -396,7 +396,8 @@ def test_advice_for_different_cas_leads_to_a_bound_api_server(world: Simulation)
     assert (reason(world), clusters_in_use(world)) == ("Bound", {"": "a", "/events": "e"})
 
 
-@pytest.mark.parametrize(("client_ca", "late"), [("Provided", "e"), ("Issuer", "a")])
+@pytest.mark.parametrize("late", ["a", "e"])
+@pytest.mark.parametrize("client_ca", ["Provided", "Issuer"])
 def test_ca_rotation_waits_for_the_other_cluster(world: Simulation, client_ca: ClientCA, late: str) -> None:
     start_clusters(world, client_ca, members=3)
     start_with_events(world)
@@ -420,9 +421,9 @@ def test_ca_rotation_waits_for_the_other_cluster(world: Simulation, client_ca: C
     assert reason(world) == "Bound"
 
 
+@pytest.mark.parametrize("cluster", ["a", "e"])
 @pytest.mark.parametrize(
-    ("cluster", "client_ca", "mistake"),
-    [("a", "Provided", "Managed"), ("e", "Provided", "Issuer"), ("e", "Issuer", "Managed")],
+    ("client_ca", "mistake"), [("Provided", "Managed"), ("Provided", "Issuer"), ("Issuer", "Managed")]
 )
 def test_new_ca_for_only_one_cluster_can_be_taken_back(
     world: Simulation, cluster: str, client_ca: ClientCA, mistake: ClientCA

@@ -17,7 +17,6 @@ from etcd_operator.agent.apiserver.preflight import EtcdProber, PreflightProbe
 from etcd_operator.agent.apiserver.record import RECORD_PATH, SAVED_MANIFEST_PATH, ReplacementStore
 from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.clients.etcd.keyspace import StorageConfig
-from etcd_operator.core.apiserver import static_pod
 from etcd_operator.core.apiserver import static_pod as manifest
 from etcd_operator.core.apiserver.task import PKI_FOLDER, STATIC_POD_PATH, TLS_FILES_BY_FLAG, Result, Task
 from etcd_operator.core.etcd.model import Comparison, KeyspaceSummary
@@ -185,7 +184,7 @@ def test_revert_does_not_split_a_resource_between_two_etcds(node: Node, resource
 
 def test_renewal_leaves_a_manifest_with_repeated_overrides_alone(node: Node) -> None:
     switch(node)
-    edited = static_pod.read(node.manifest)
+    edited = manifest.read(node.manifest)
     edited["spec"]["containers"][0]["command"] += [f"--etcd-servers-overrides=/{name}#a" for name in ("events", "pods")]
     node.run_with(edited)
     before = node.manifest
