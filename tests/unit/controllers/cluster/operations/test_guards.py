@@ -301,6 +301,7 @@ def may_restart(state: ClusterState) -> bool:
 @cases(
     being_defragmented=given.member("a-1", healthy=False, maintenance=Maintenance(started_at=NOW, message="Busy.")),
     other_member_is_unready=given.unready("a-2"),
+    deleted_claim=given.deleted_claim("a-1"),
 )
 def test_member_does_not_restart(change: Change) -> None:
     base = given.cluster(with_changed_option)

@@ -84,6 +84,7 @@ def test_volume_replacement_does_not_begin(change: Change) -> None:
 @cases(
     invalid_spec=given.INVALID_SPEC,
     unbound=given.claim_phase("a-1", "Pending"),
+    corruption_alarm=given.CORRUPT,
     not_retained_yet=given.placement("a-1", retained=False),
     old_template=OLD_TEMPLATE,
     learner=given.member("a-2", list_entry=member_list(make_applied(), learners=["a-2"]).members[2]),
