@@ -389,7 +389,7 @@ def test_advice_for_different_cas_leads_to_a_bound_api_server(world: Simulation)
     for cluster in "ae":
         world.user.edit(CLUSTER, cluster, tls={"client": world.user.client_tls("a", "Provided")})
     world.settle()
-    assert "remove the override until that rotation has finished" in message(world)
+    assert "Remove the override until the rotation has finished" in message(world)
     for enabled in (False, True):
         world.user.separate_events("red", enabled=enabled)
         world.settle()

@@ -211,6 +211,15 @@ def test_learners_are_not_listed_as_endpoints() -> None:
     assert len(desired_config(members).servers) == 3
 
 
+def test_revert_does_not_restore_a_handwritten_override_that_the_binding_removed() -> None:
+    before = workload("--etcd-servers=http://127.0.0.1:2379", "--etcd-servers-overrides=/events#http://gone:2379")
+    after = configured_workload(make_observation(workload=before))
+    patch = client_config.workload_revert_patch(make_observation(workload=after))
+    assert patch is not None
+    (container,) = merged(after, patch)["spec"]["template"]["spec"]["containers"]
+    assert container["args"] == ["--v=2", "--etcd-servers=http://127.0.0.1:2379"]
+
+
 def test_revert_restores_original_arguments() -> None:
     before = workload("--etcd-servers=http://127.0.0.1:2379", "--etcd-prefix", "/x")
     after = configured_workload(make_observation(workload=before))

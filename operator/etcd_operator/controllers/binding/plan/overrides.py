@@ -38,8 +38,8 @@ def check_same_credentials(observed: Observation, desired: EtcdClientConfig | No
         )
         if observed.binding.status.arguments:
             message += (
-                f" A CA rotation of {cluster_name(observed)} waits for this binding, so remove the override until"
-                " that rotation has finished."
+                f" If that changes the CA of {cluster_name(observed)}, its rotation waits for this binding. Remove the"
+                " override until the rotation has finished."
             )
         return Problem(reason=Reason.INVALID_SPEC, message=message)
     return None
@@ -69,7 +69,7 @@ def check_foreign_events(observed: Observation, desired: EtcdClientConfig | None
     location = next((location for location, overrides in _find_overrides(observed) if EVENTS in overrides), None)
     if location is None or observed.events_clusters:
         return None
-    remedy = "Set spec.overrides, or remove the flag."
+    remedy = "Set spec.overrides, or remove the flag, also from the manifest in Git."
     if observed.binding.migration:
         remedy = "A migration copies only one etcd. Remove the flag first."
     return Problem(

@@ -292,8 +292,8 @@ def workload_revert_patch(observed: Observation) -> Manifest | None:
     secret, label = previous.get("secret"), previous.get("clientOf")
     ca_digest = _template(observed).annotations.get(CA_DIGEST_ANNOTATION) if secret else None
     flags = parse_original_flags(current_annotations[ORIGINAL])
-    if previous and flags.get(OVERRIDES_FLAG) != arguments.flags(observed.container).get(OVERRIDES_FLAG):
-        # The earlier binding's EtcdCluster for Events may be deleted by now, and the API server would then not start.
+    if flags.get(OVERRIDES_FLAG) != arguments.flags(observed.container).get(OVERRIDES_FLAG):
+        # The original etcd for Events may be deleted by now, and the API server would then not start.
         flags[OVERRIDES_FLAG] = None
     changes = _template_changes(observed, flags, secret, ca_digest)
     if label and label != _client_of(observed):
