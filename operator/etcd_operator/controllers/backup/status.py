@@ -1,7 +1,7 @@
 """Computes the status of an EtcdBackup from one observation.
 
 A Completed or Failed status is not evaluated again, because the Job may be gone by then. It changes afterward only if
-the stored backup turns out to be damaged (see `core.backup.restorable`) or missing (see `core.backup.missing`).
+the stored backup turns out to be damaged (see `core.backup.damage`) or missing (see `core.backup.missing`).
 """
 
 from collections.abc import Mapping

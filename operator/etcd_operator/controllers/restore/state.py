@@ -38,7 +38,7 @@ class Observation:
     cluster: EtcdCluster | None
     #: The backup to restore, or why it is unavailable.
     source: RestoreSource | Problem
-    #: The search for the latest backup, or the replay for a point in time, until its result is recorded.
+    #: The pod that selects the data, until its result is recorded.
     search: StoreRun | None = None
     #: Its pod after that, or after the restore has ended.
     finished_search: Pod | None = None
