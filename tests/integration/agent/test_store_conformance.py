@@ -18,15 +18,18 @@ from devtools.project import ROOT
 from devtools.s3_server import S3_ACCESS_KEY, S3_SECRET_KEY, S3Server
 from etcd_operator.agent.backup.check import check
 from etcd_operator.agent.backup.remove import remove
+from etcd_operator.agent.catalog.listing import verify_backup
+from etcd_operator.agent.catalog.selection import select_point
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.bucket import _RETRY_CONFIG, UPLOAD_PART_BYTES
-from etcd_operator.agent.store.catalog import find_latest, read_catalog, verify_backup
+from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.settings import BucketSettings
 from etcd_operator.agent.store.versions import open_versions
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_access
+from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 from integration import azurite
@@ -170,12 +173,12 @@ def versions_in(seaweedfs: str, bucket: str) -> tuple[int, int]:
 
 
 async def test_large_backup_is_saved_listed_verified_and_deleted(store: BackupStore) -> None:
-    assert await read_catalog(store) == []
+    assert (await read_catalog(store)).is_empty
     saved = await save_backup(store, "nightly", size=LARGE)
     assert saved["stored_bytes"] > 2 * UPLOAD_PART_BYTES
-    (listed,) = await read_catalog(store)
+    (listed,) = (await read_catalog(store)).backups
     assert (listed.name, (await verify_backup(store, listed)).problem) == ("nightly", "")
-    assert (await find_latest(store))["snapshot_sha256"] == saved["snapshot_sha256"]
+    assert (await select_point(Query(), store))["snapshot_sha256"] == saved["snapshot_sha256"]
     for _ in range(2):
         assert await remove(store, "nightly", backup=saved["backup"]) == {"deleted": True, "freed": True}
     assert await store.list() == {}
@@ -190,6 +193,7 @@ async def test_segments_are_scanned_apart_from_the_backups(store: BackupStore) -
     for name in (f"{folder}/a", f"{folder}/b", f"{segment_folder('auto-2')}/c", "backup.json"):
         await store.put(name, b"")
     assert (await scan(folder), set(await store.list())) == (["a", "b"], {"backup.json"})
+    assert sorted(await store.folders()) == [segment_folder("auto-2"), folder]
     await store.delete(f"{folder}/a")
     assert await scan(folder) == ["b"]
 
@@ -355,7 +359,7 @@ async def test_legal_hold_on_the_data_also_keeps_the_manifest(connect: Connect, 
     client.put_object_legal_hold(Bucket=bucket, Key=key, LegalHold={"Status": "ON"})
     with pytest.raises(ObjectLockedError, match="legal hold"):
         await remove(store, "a", backup=saved["backup"])
-    assert (await find_latest(store))["name"] == "a"
+    assert (await select_point(Query(), store))["name"] == "a"
     client.put_object_legal_hold(Bucket=bucket, Key=key, LegalHold={"Status": "OFF"})
     await remove(store, "a", backup=saved["backup"])
     assert versions_in(seaweedfs, bucket) == (0, 0)
@@ -389,9 +393,9 @@ async def test_archived_backup_does_not_hide_later_ones(connect: Connect, front:
     front.rules.append(
         lambda request: refusal(403, "InvalidObjectState", "Archived.") if "/old." in request.path else None
     )
-    old, new = await read_catalog(store)
+    old, new = (await read_catalog(store)).backups
     assert ("InvalidObjectState" in old.problem, new.problem) == (True, "")
-    assert (await find_latest(store))["name"] == "new"
+    assert (await select_point(Query(), store))["name"] == "new"
 
 
 # --- Proxies and credentials

@@ -19,7 +19,8 @@ from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
 
 SCHEDULE, CLUSTER = ("EtcdBackupSchedule", "a-auto"), ("EtcdCluster", "a")
-FROM_SCHEDULE, RECORDING = {"scheduleRef": {"name": "a-auto"}}, {"continuous": {"enabled": True}}
+FROM_SCHEDULE = {"scheduleRef": {"name": "a-auto"}}
+RECORDING: dict[str, Any] = {"continuous": {"enabled": True}}
 BOTH_KINDS = pytest.mark.parametrize("fields", [{}, RECORDING], ids=["snapshots", "continuous"])
 
 

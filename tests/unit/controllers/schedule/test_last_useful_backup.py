@@ -73,7 +73,7 @@ class Scheduled(World):
         for raw in self.retained():
             contents = contents_of(EtcdBackup.model_validate(raw))
             minute = (datetime.fromisoformat(raw["metadata"]["creationTimestamp"]) - START) // timedelta(minutes=1)
-            fields = {"name": contents.name, "keys": contents.keys, "key_ages": contents.key_ages}
+            fields: dict[str, Any] = {"name": contents.name, "keys": contents.keys, "key_ages": contents.key_ages}
             stored.append(stored_backup(contents.cluster_id, minute, contents.revision or 0, **fields))
         cluster = KnownCluster(key="ns/a", cluster_id=self.cluster_id, history=self.history)
         return select(catalog(*stored), Query(cluster=cluster, schedule="a"), self.at)

@@ -331,7 +331,7 @@ def test_other_histories_are_the_heads_with_data() -> None:
 
 def test_refusal_fits_into_a_termination_message_with_the_longest_names() -> None:
     namespace, cluster, schedule = "n" * 63, "c" * 48, "s" * 42
-    fields = {"namespace": namespace, "cluster": cluster, "keys": 1000}
+    fields: dict[str, Any] = {"namespace": namespace, "cluster": cluster, "keys": 1000}
     heads = (backup(f"{n:016x}", n, 10**14, name=f"{schedule}-20260101-000{n}-00", **fields) for n in range(9))
     command = f"kubectl etcd restore -n {namespace} {cluster} --schedule {schedule}"
     failed = refusal(catalog(*heads), query(key=f"{namespace}/{cluster}", command=command))

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import permutations
+from typing import Any
 
 import pytest
 
@@ -47,7 +48,12 @@ def periods(bases: list[Base], stored: Recording) -> list[tuple[float, float]]:
 
 def stored_backup(item: Base) -> StoredBackup:
     time = timestamp(item.completed_at)
-    fields = {"name": item.name, "latest_revision": item.latest_revision, "started_at": time, "completed_at": time}
+    fields: dict[str, Any] = {
+        "name": item.name,
+        "latest_revision": item.latest_revision,
+        "started_at": time,
+        "completed_at": time,
+    }
     return backup(cluster_id_of(item.timeline), 0, item.revision, **fields)
 
 
