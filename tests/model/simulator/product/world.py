@@ -142,6 +142,7 @@ class ProductWorld:
         self._run_kubernetes()
         if self.steps % _STEPS_PER_WRITE == 0:
             self._write()
+            self._follow_timelines()
             self.recorders.run()
         return [] if self.is_operator_down else self.queue.run()
 
