@@ -120,12 +120,12 @@ class Timelines:
     def heads(self) -> list[Timeline]:
         """Return the timelines that could be the latest.
 
-        A cluster that was created again and is still empty does not compete with data. Nor does a child that has stored
-        nothing, unless it has taken the place of its parent.
+        A cluster that was created again and is still empty does not compete with data, unless the user has accepted
+        it. Nor does a child that has stored nothing, unless it has taken the place of its parent.
         """
         open_timelines = [timeline for timeline in self.all if not self.has_ended(timeline)]
         heads = [timeline for timeline in open_timelines if timeline.is_stored or self._has_taken_over(timeline)]
-        return list(filter(self.has_data, heads)) or heads[-1:]
+        return [head for head in heads if self.has_data(head) or self.accepted_at(head)] or heads[-1:]
 
     def has_data(self, timeline: Timeline) -> bool:
         """Whether the timeline has stored keys, or has inherited those of a parent."""

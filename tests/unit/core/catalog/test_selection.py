@@ -203,6 +203,11 @@ def test_rollback_to_an_empty_cluster_does_not_hide_the_data() -> None:
     assert point(stored, query("e2", history + accepted("e2", 130))) == (name_at(130), 9000)
 
 
+def test_accepted_empty_cluster_does_not_yield_to_a_later_writer() -> None:
+    stored = catalog(backup("e1", 0, 1, keys=0), backup("d1", 30, 50))
+    assert candidates(stored, query("e1", accepted("e1", 0))) == [(name_at(0), 1), (name_at(30), 50)]
+
+
 def test_cluster_that_was_always_empty_can_be_restored() -> None:
     assert point(catalog(backup("e1", 100, 1, keys=0))) == (name_at(100), 1)
 
