@@ -63,7 +63,10 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
     if (outage := reports.first(ReportKind.OUTAGE)) and members.quorum is not Quorum.HEALTHY:
         return _unavailable(outage.reason, outage.message)
     if not state.applied.bootstrapped:
-        return _unavailable(Reason.BOOTSTRAPPING, responding, "Clients get access when all members have joined.")
+        silent = ", ".join(member.name for member in members.members if member.report is None)
+        waiting = f"Waiting for {silent}." if silent and members.responding_count else None
+        access = "Clients get access when all members have joined."
+        return _unavailable(Reason.BOOTSTRAPPING, responding, waiting, access)
     if members.quorum is Quorum.HEALTHY and are_clients_kept_out(state):
         return _closed_to_clients(state)
     if members.quorum is Quorum.HEALTHY and (missing := _describe_missing_access(state)):
