@@ -30,7 +30,7 @@ from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, Step
 
-#: A replay merges about 30,000 revisions per second, and takes five minutes for this many.
+#: At 8,000 to 30,000 revisions per second, a replay of this many takes 5 to 20 minutes.
 MAX_REPLAY_REVISIONS = 10_000_000
 #: A new cluster gets another base when its revision has grown by this factor.
 MAX_REVISION_GROWTH = 10
