@@ -132,7 +132,7 @@ def test_command_in_the_status_recovers_from_a_power_cut(etcd: Etcd, local: Loca
         assert result.returncode == 0, result
 
     for member in ("a-0", "a-2"):
-        run(member, "cp db ../../old-db")
+        run(member, "cp -p db ../../old-db")
     for number in range(20):
         etcd.call_member("a-1", partial(put, f"key-{number}"))
     etcd.put("kept", "yes")
