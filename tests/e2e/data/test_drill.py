@@ -264,6 +264,7 @@ def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd:
         new.create(members=1)
         restore(new, "back", clusterRef={"name": new.name}, **fields)
         result = wait_restore_state(new, "back", "Completed")["source"]
-        assert (result["revision"], result["keys"]) == (source["revision"], source["keys"])
+        assert result["revision"] == source["revision"]
         keys = Plugin(etcd.cluster.kubeconfig, namespace).run("ctl", "a", "--", "get", "/", "--prefix", "--keys-only")
         assert "/configmaps/shop/after-the-base" in keys
+        assert {key.rpartition("/")[2] for key in keys.split()} & acknowledged.keys() == restored
