@@ -268,7 +268,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     ancestry = timelines.ancestry(heads[0]) if heads else []
     point = _last_point(catalog, ancestry)
     if point is None:
-        others = [timeline for timeline in timelines.all if timeline.is_stored]
+        others = [timeline for timeline in timelines.all if timeline.is_stored or timeline.has_safety_snapshot]
         return _refuse(
             ErrorCode.BACKUP_NOT_FOUND,
             "The store has no usable backup of the cluster's latest data.",
@@ -304,7 +304,7 @@ def _describe_surprise(point: Point, head: Timeline) -> str:
 def _describe_unusable(catalog: Catalog) -> str:
     if unusable := [backup for backup in catalog.backups if backup.problem]:
         return f"Backup {unusable[-1].name} cannot be used. {unusable[-1].problem}"
-    return "Check its prefix or path, or use another source. A safety snapshot is restored only by its name."
+    return "Check its prefix or path, or use another source."
 
 
 def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:

@@ -54,6 +54,7 @@ class Timeline:
         last_time: The last second in which it is known to have existed.
         is_stored: It has segments with writes, or a backup other than a safety snapshot.
         has_data: One of these has a key.
+        has_safety_snapshot: It has one. That alone makes it no history, but a child can continue it.
     """
 
     name: str
@@ -61,6 +62,7 @@ class Timeline:
     last_time: datetime
     is_stored: bool = True
     has_data: bool = True
+    has_safety_snapshot: bool = False
 
     @property
     def cluster_id(self) -> str:
@@ -172,9 +174,10 @@ class Timelines:
         return any(timeline.last_time <= time for time in times)
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
-        stored = (ancestor.timeline for ancestor in self.ancestry(timeline) if ancestor.timeline.is_stored)
-        parent = next(stored, None)
-        return parent is not None and self.has_ended(parent)
+        ancestors = [ancestor.timeline for ancestor in self.ancestry(timeline)[1:]]
+        stored = [ancestor for ancestor in ancestors if ancestor.is_stored]
+        parents = stored or [ancestor for ancestor in ancestors if ancestor.has_safety_snapshot]
+        return bool(parents) and self.has_ended(parents[0])
 
     def _fork_of(self, timeline: Timeline) -> Fork | None:
         history = self.histories.get(timeline.cluster, ())
@@ -220,4 +223,5 @@ def _stored_timelines(catalog: Catalog) -> Iterator[Timeline]:
             last_time=max(times).replace(microsecond=0),
             is_stored=has_writes or bool(regular),
             has_data=has_writes or any(backup.keys for backup in regular),
+            has_safety_snapshot=len(regular) < len(backups),
         )

@@ -251,6 +251,20 @@ def test_child_starts_from_its_backup_rather_than_from_an_equal_safety_snapshot(
     assert point(stored, query("c1", forked("a1", 100, "c1", 95, replaced="a1"))) == (name_at(0), 100)
 
 
+@pytest.mark.parametrize("revision", [50, None], ids=["restore", "rollback"])
+def test_child_continues_a_parent_that_has_only_a_safety_snapshot(revision: int | None) -> None:
+    snapshot = backup("e1", 100, 50, safety_snapshot=True)
+    history = forked("unknown-1", 5, "c1", 101, replaced="e1") + forked("e1", revision, "c2", 110, replaced="c1")
+    assert point(catalog(snapshot), query("c2", history)) == (name_at(100), 50)
+    assert candidates(catalog(*PRODUCTION, snapshot), query("c2", history)) == [(name_at(60), 300), (name_at(100), 50)]
+
+
+@pytest.mark.parametrize("cluster_id", ["e1", ""], ids=["running", "lost"])
+def test_refusal_names_a_safety_snapshot_that_is_all_that_remains(cluster_id: str) -> None:
+    stored = catalog(backup("e1", 100, 50, safety_snapshot=True))
+    assert candidates(stored, query(cluster_id)) == [(name_at(100), 50)]
+
+
 def test_rollback_returns_to_the_timeline_before_the_restore() -> None:
     history = forked("a1", 100, "c1", 95, replaced="a1")
     stored = catalog(*PRODUCTION, backup("c1", 100, 9000, history=history))
