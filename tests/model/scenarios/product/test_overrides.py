@@ -193,6 +193,20 @@ def test_foreign_override_is_taken_over_only_when_the_spec_lists_it(world: Simul
     assert (reason(world), clusters_in_use(world)) == ("Bound", {"": "a", "/events": "e"})
 
 
+def test_removed_override_that_git_adds_again_is_reported(world: Simulation) -> None:
+    start_clusters(world)
+    start_with_events(world)
+    in_git = template_flag(world, "etcd-servers-overrides")
+    world.user.separate_events("red", enabled=False)
+    world.settle()
+    replace_flag(world, in_git)
+    world.settle()
+    assert (reason(world), "also from the manifest in Git" in message(world)) == ("OverridesSet", True)
+    replace_flag(world, None)
+    world.settle()
+    assert (reason(world), clusters_in_use(world)) == ("Bound", {"": "a"})
+
+
 # --- The second cluster has the same protections as the main one
 
 
