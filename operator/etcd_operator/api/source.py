@@ -9,6 +9,11 @@ from etcd_operator.api.cel import exactly_one_of
 from etcd_operator.api.store import BackupLocation, BackupName, SnapshotFile, Store
 
 
+def is_latest_source(path: str) -> str:
+    """Return the CEL expression for `Source.is_latest` of the source at this path."""
+    return " && ".join(f"!has({path}.{field})" for field in ("backupRef", "name", "snapshot", "time", "revision"))
+
+
 class Source(ApiModel):
     """The data to restore: a place, and optionally a point. Without a point, it is the latest data in that place."""
 

@@ -186,6 +186,16 @@ def test_changes_to_immutable_fields_are_rejected(
     assert_rejected(kubectl.patch(name, {"spec": after}), field, message)
 
 
+def test_running_cluster_can_get_a_source_only_for_its_next_rebuild(kubectl: Kubectl, created: ClusterFactory) -> None:
+    schedule = {"scheduleRef": {"name": "a"}}
+    name = created(bootstrap={"from": {**schedule, "name": "a-1", "revision": 5}})
+    mark_bootstrapped(kubectl, name)
+    for source in ({"name": "a-1"}, {"name": None, "revision": None}, None, schedule):
+        assert kubectl.patch(name, {"spec": {"bootstrap": {"from": source}}}).returncode == 0
+        point = {"spec": {"bootstrap": {"from": {**schedule, "revision": 6}}}}
+        assert_rejected(kubectl.patch(name, point), "spec.bootstrap", "create an EtcdRestore")
+
+
 def test_minor_version_cannot_be_skipped_after_bootstrap(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created(version="3.5.35")
     assert kubectl.patch(name, {"spec": {"version": "3.7.3"}}).returncode == 0, "nothing runs yet"

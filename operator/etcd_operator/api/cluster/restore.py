@@ -16,7 +16,7 @@ from etcd_operator.api.base import ApiModel, Rule, Time
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText
 from etcd_operator.api.restore import RestoreSource
-from etcd_operator.api.source import Source
+from etcd_operator.api.source import Source, is_latest_source
 from etcd_operator.api.store import BackupLocation
 
 #: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
@@ -124,8 +124,7 @@ class BootstrapSpec(ApiModel):
             field_path=".decryption",
         ),
         Rule(
-            "!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)"
-            " && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)",
+            f"!self.startEmptyIfNoBackup || has(self.from) && {is_latest_source('self.from')}",
             "requires spec.bootstrap.from with only store or scheduleRef, which selects the latest data",
             field_path=".startEmptyIfNoBackup",
         ),
@@ -137,8 +136,9 @@ class BootstrapSpec(ApiModel):
     )
 
     from_: Annotated[Source | None, Field(alias="from")] = None
-    """Source of the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
+    """Source of the initial data. If omitted, the cluster starts empty.
 
+    After bootstrap, it restores nothing. You can then remove it, or set only scheduleRef or store for the next rebuild.
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """
     start_empty_if_no_backup: bool = False

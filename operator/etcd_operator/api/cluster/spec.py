@@ -29,6 +29,7 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.cluster.tls import TLSSpec
 from etcd_operator.api.pods import IMAGE_PATTERN, HelperSpec, PodTemplate, UserPodTemplate
 from etcd_operator.api.resource import CustomResource
+from etcd_operator.api.source import is_latest_source
 from etcd_operator.api.units import Quantity
 
 #: The latest etcd version that this release was tested with.
@@ -375,11 +376,11 @@ class EtcdCluster(CustomResource):
         ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.bootstrap)"
-            " || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))"
-            " == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from))"
-            " && (!has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)"
-            " || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)",
-            "is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore",
+            " || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)"
+            f" || {is_latest_source('self.spec.bootstrap.from')}"
+            " || has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from)"
+            " && self.spec.bootstrap.from == oldSelf.spec.bootstrap.from",
+            "cannot name another backup or point after bootstrap. To restore into this cluster, create an EtcdRestore",
             field_path=".spec.bootstrap",
         ),
     )

@@ -12,7 +12,7 @@ outlives the EtcdCluster's.
 An API server has another record for the EtcdCluster of its Events. The main record names that cluster, so that a later
 binding can release it.
 
-A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` is immutable and stays
+A backup of the recorded data is accepted, because the user chose it. But `spec.bootstrap.from` often stays
 in Git, where it would reset the data at every later recreation. A *bootstrap marker* in the operator's namespace
 therefore names the EtcdCluster that had this `spec.bootstrap.from` first. It needs no binding. A source that
 selects the latest data has no marker.

@@ -44,7 +44,7 @@ class BackupManifest:
         key_ages: Measured just after the snapshot. None if they are unknown.
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
-        history: The entries of the cluster's restore history that name etcd cluster IDs. See `restore_history`.
+        history: Entries of the cluster's restore history. See `restore_history`.
         safety_snapshot: The backup has the data that a restore was about to replace.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.

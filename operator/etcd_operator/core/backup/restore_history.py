@@ -10,13 +10,15 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
 - `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
 
-Times are Unix seconds. Each backup stores the last three kinds of entries, so they live as long as the data.
+Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
+from it inherits those of the requests, because their EtcdRestores can return from Git after all volumes were lost.
 """
 
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import accumulate
 
 ABANDONED_SUFFIX = "/abandoned"
 REPLACED_SUFFIX = "/replaced"
@@ -26,8 +28,12 @@ ACCEPTED_SUFFIX = "/accepted"
 MAX_HISTORY_ENTRIES = 2000
 #: Each backup passes on this many acceptances from the annotations of earlier ones.
 MAX_ACCEPTANCES = 16
+#: The entries of requests return in the termination message of a staging pod, which has 4,096 bytes for all results.
+MAX_REQUEST_ENTRIES_BYTES = 2000
 
 _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted))?")
+#: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
+_REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 
@@ -149,6 +155,13 @@ def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
     """Return the entries that name an etcd cluster ID instead of a request."""
     suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX)
     return frozenset(entry for entry in history if entry.endswith(suffixes))
+
+
+def request_entries(history: Iterable[str]) -> tuple[str, ...]:
+    """Return the entries of EtcdRestores, up to `MAX_REQUEST_ENTRIES_BYTES`. Those that replaced data come first."""
+    entries = sorted(filter(_REQUEST_ENTRY.fullmatch, history), key=lambda entry: ("/" in entry, entry))
+    sizes = accumulate(len(entry) + 1 for entry in entries)
+    return tuple(entry for entry, size in zip(entries, sizes, strict=True) if size <= MAX_REQUEST_ENTRIES_BYTES)
 
 
 def request_key(request: str, *, rollback: bool) -> str:

@@ -358,6 +358,45 @@ def test_accepted_backup_is_a_choice_that_survives_the_next_loss(world: Simulati
     assert world.keys("a") == expected
 
 
+@as_restore_and_bootstrap
+@pytest.mark.parametrize("outcome", ["Completed", "RolledBack"])
+@pytest.mark.sampled(every=4)
+def test_restore_that_stays_in_git_does_not_replace_the_rebuilt_data(
+    world: Simulation, kind: Kind, outcome: str
+) -> None:
+    start_production(world)
+    world.user.restore("a-old", FROM_STORE | {"name": world.bucket.history[-1].manifest.name})
+    world.settle()
+    manifest = world.user.specs["EtcdRestore", "a-old"]
+    world.user.edit("EtcdRestore", "a-old", rollback=outcome == "RolledBack")
+    world.settle()
+    assert world.phase("EtcdRestore", "a-old") == outcome
+    for _ in range(2):
+        expected = write_and_store(world)
+        assert recover_from_total_loss(world, kind, FROM_SCHEDULE) == []
+        world.user.create("EtcdRestore", "a-old", manifest)
+        world.settle()
+        assert (world.phase("EtcdRestore", "a-old"), world.keys("a")) == ("Skipped", expected)
+
+
+@pytest.mark.slow
+def test_same_restore_serves_each_disaster_and_can_be_rolled_back(world: Simulation) -> None:
+    start_production(world)
+    world.user.restore("a-back", FROM_SCHEDULE)
+    world.settle()
+    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.settle()
+    expected = write_and_store(world)
+    lose_everything(world)
+    start_empty(world)
+    world.user.restore("a-back", FROM_SCHEDULE)
+    world.settle()
+    assert (world.phase("EtcdRestore", "a-back"), world.keys("a")) == ("Completed", expected)
+    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.settle()
+    assert (world.phase("EtcdRestore", "a-back"), world.keys("a")) == ("RolledBack", frozenset())
+
+
 # --- Objects vanish from the store
 
 

@@ -149,6 +149,28 @@ def test_retained_volumes_of_an_empty_start_report_no_skipped_backup(world: Simu
         assert (keys(world), degraded_reason(world)) == (expected, reason)
 
 
+@pytest.mark.parametrize("first", [{}, {"from": FROM_STORE, "startEmptyIfNoBackup": True}], ids=["none", "other"])
+def test_running_cluster_adopts_the_manifest(world: Simulation, first: Manifest) -> None:
+    world.user.create_cluster("a", bootstrap=first)
+    world.settle()
+    world.user.schedule("a", 2, continuous={"enabled": True})
+    expected, pod = write_and_record(world), KubeObject(world.store.get("Pod", "a-0") or {}).uid
+    world.user.edit(*CLUSTER, bootstrap={"from": {"store": None, **FROM_SCHEDULE}, "startEmptyIfNoBackup": True})
+    world.settle()
+    assert (world.is_ready(*CLUSTER), KubeObject(world.store.get("Pod", "a-0") or {}).uid) == (True, pod)
+
+    world.user.delete(*CLUSTER)
+    world.settle()
+    apply_manifests(world)
+    world.settle()
+    assert (keys(world), degraded_reason(world)) == (expected, "AllHealthy")
+
+    lose_namespace(world)
+    apply_manifests(world)
+    world.settle()
+    assert (keys(world), progress(world)["phase"]) == (expected, "Completed")
+
+
 @pytest.mark.parametrize("nth", [1, 2])
 def test_empty_start_survives_operator_restarts(world: Simulation, nth: int) -> None:
     apply_manifests(world, members=3)

@@ -125,8 +125,8 @@ class Downloads:
         with self.container(container) as folder:
             path, revision = folder / "snapshot.db", requested_revision(os.environ)
             target = merging.MergeTarget(revision=revision) if revision else None
-            run_async(fetch(self._bucket, os.environ[NAME_VARIABLE], path, target=target))
-            return self.read(path.read_bytes())
+            result = run_async(fetch(self._bucket, os.environ[NAME_VARIABLE], path, target=target))
+            return replace(self.read(path.read_bytes()), requests=result["requests"])
 
     def read(self, snapshot: bytes) -> Backup:
         """Return the content of the file that the running container has downloaded."""

@@ -2287,9 +2287,9 @@ spec:
                   properties:
                     from:
                       description: |-
-                        Source of the initial data. If omitted, the cluster starts empty. Immutable after bootstrap.
+                        Source of the initial data. If omitted, the cluster starts empty.
 
-                        Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
+                        After bootstrap, it restores nothing. You can then remove it, or set only scheduleRef or store for the next rebuild. Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
                       type: object
                       x-kubernetes-validations:
                         - message: must specify exactly one of backupRef, scheduleRef or store
@@ -4052,7 +4052,9 @@ spec:
               rule: '!has(self.spec.recovery) || !has(self.spec.recovery.forceFrom) || self.spec.recovery.forceFrom.startsWith(self.metadata.name
                 + ''-'') && size(self.spec.recovery.forceFrom) == size(self.metadata.name) + 2'
             - fieldPath: .spec.bootstrap
-              message: is immutable after bootstrap. To restore a backup into this cluster, create an EtcdRestore
-              rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || (has(self.spec.bootstrap) && has(self.spec.bootstrap.from))
-                == (has(oldSelf.spec.bootstrap) && has(oldSelf.spec.bootstrap.from)) && (!has(self.spec.bootstrap)
-                || !has(self.spec.bootstrap.from) || self.spec.bootstrap.from == oldSelf.spec.bootstrap.from)'
+              message: cannot name another backup or point after bootstrap. To restore into this cluster, create
+                an EtcdRestore
+              rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)
+                || !has(self.spec.bootstrap.from.backupRef) && !has(self.spec.bootstrap.from.name) && !has(self.spec.bootstrap.from.snapshot)
+                && !has(self.spec.bootstrap.from.time) && !has(self.spec.bootstrap.from.revision) || has(oldSelf.spec.bootstrap)
+                && has(oldSelf.spec.bootstrap.from) && self.spec.bootstrap.from == oldSelf.spec.bootstrap.from'

@@ -194,6 +194,8 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_i
     """Return the entries that switching to the restored data, which has this cluster ID, adds to the history."""
     applied = state.applied
     entries = {restore.key, _describe_fork(state, restore, cluster_id).entry}
+    # The same manifest can serve each disaster. How it ended last time says nothing about this time.
+    entries.update(entry for entry in restore.source_requests if entry.partition("/")[0] != restore.id)
     if (request := pending_restore_request(state)) and request.accepted_at:
         entries.add(Acceptance(cluster_id=cluster_id, time=request.accepted_at).entry)
     if applied.bootstrapped:

@@ -146,7 +146,6 @@ def _describe_source(source: RestoreSource) -> str:
         f"The cluster was created from backup {source.location.stored_name}",
         f"at revision {source.revision}" if source.revision else "",
         f"as of {timestamp(source.time)}" if source.time else "",
-        f"with {source.keys} keys" if source.keys is not None else "",
     )
     return ", ".join(filter(None, facts))
 
@@ -257,7 +256,8 @@ def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> Resto
                 if migration_fences(state)
                 else None
             )
-            message = sentences("All members have the restored data.", fence, _describe_second_outage(state))
+            keys = "" if restored.keys is None else f" ({restored.keys} keys)"
+            message = sentences(f"All members have the restored data{keys}.", fence, _describe_second_outage(state))
             result = _build_progress(state, restored.id, "Completed", message)
         case "Failed":
             message = sentences(restored.problem, "The cluster still serves this data.", _describe_remedies(state))

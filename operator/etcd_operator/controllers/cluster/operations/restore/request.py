@@ -9,11 +9,11 @@ from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.controllers.cluster.operations.common.revisions import has_had_writes, is_confirmed_empty
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
 from etcd_operator.controllers.cluster.resources.records import (
-    BOOTSTRAP_REQUEST_ID,
     PendingRestore,
     bootstrap_history_entry,
     empty_start_entry,
 )
+from etcd_operator.controllers.cluster.state.applied.cluster import reports_skipped_backup
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -27,14 +27,9 @@ ABANDONED_MESSAGE = "This restore failed or was canceled earlier. To try again, 
 
 def requested_restore(state: ClusterState) -> RestoreRequest | None:
     """Return the restore request, if any. A new cluster has it in its spec, and an existing one in an annotation."""
-    applied, observed = state.applied, state.observed
-    if applied.awaits_backup:
-        source = applied.spec.bootstrap.from_
-        if source is None or source.location is None or observed.initial_data.problem:
-            return observed.initial_data.request
-        decryption = applied.spec.bootstrap.decryption
-        return RestoreRequest(id=BOOTSTRAP_REQUEST_ID, location=source.location, decryption=decryption)
-    return RestoreRequest.from_annotations(observed.cluster.metadata.annotations)
+    if state.applied.awaits_backup:
+        return state.observed.initial_data.request
+    return RestoreRequest.from_annotations(state.observed.cluster.metadata.annotations)
 
 
 def describe_missing_backup(state: ClusterState) -> str:
@@ -102,9 +97,7 @@ def is_bootstrap_backup_skipped(state: ClusterState) -> bool:
         return False
     if bootstrap_history_entry(applied.spec.bootstrap) in applied.restore_history or has_started_empty(state):
         return False
-    reported = status.restore
-    is_reported = reported is not None and reported.id == BOOTSTRAP_REQUEST_ID and reported.phase == "Failed"
-    return is_reported or status.bootstrap is None
+    return reports_skipped_backup(status) or status.bootstrap is None
 
 
 def hash_restore_request(request: RestoreRequest) -> str:

@@ -16,6 +16,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
 from etcd_operator.core.backoff import Backoff
+from etcd_operator.core.backup.restore_history import request_entries, split_history
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -45,6 +46,7 @@ class DownloadedBackup:
     The snapshot's revision is between `revision` and `latest_revision`, inclusive.
     `keys` is the key count at `revision`, or `None` if an imported snapshot has too many to count.
     `cluster_id` is that of the etcd cluster that was backed up, or "" for an imported snapshot.
+    `requests` has the entries of the EtcdRestores in its restore history.
     """
 
     revision: int
@@ -54,6 +56,7 @@ class DownloadedBackup:
     sha256: str
     is_auth_enabled: bool
     cluster_id: str
+    requests: tuple[str, ...]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -181,6 +184,7 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
             sha256=str(status.result["snapshot_sha256"]),
             is_auth_enabled=bool(status.result.get("auth_enabled")),
             cluster_id=cluster_id if re.fullmatch("[0-9a-f]{1,16}", cluster_id) else "",
+            requests=request_entries(split_history(str(status.result.get("requests", "")))),
         )
     except (ValueError, KeyError, TypeError):
         return None

@@ -9,8 +9,14 @@ from datetime import timedelta
 from typing import Any
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
-from etcd_operator.controllers.cluster.resources.records import Hibernation, empty_start_entry
+from etcd_operator.controllers.cluster.resources.records import (
+    BOOTSTRAP_REQUEST_ID,
+    Hibernation,
+    bootstrap_history_entry,
+    empty_start_entry,
+)
 from etcd_operator.controllers.cluster.state.applied.access import compaction_problems, initial_access_record
 from etcd_operator.controllers.cluster.state.applied.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
 from etcd_operator.controllers.cluster.state.applied.downgrade import (
@@ -122,6 +128,7 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
         base = _with_empty_start(base, cluster_record.empty_start)
     if not evidence.cluster_id:
         return base
+    base = _with_later_source(observed, base)
     member_records = compute_member_records(observed, base, records)
     applied = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
     applied = _with_rollout_target(observed, with_downgraded_log_version(observed, applied))
@@ -138,6 +145,24 @@ def _with_empty_start(applied: AppliedCluster, entry: str) -> AppliedCluster:
     bootstrap = applied.spec.bootstrap
     is_wanted = bootstrap.start_empty_if_no_backup and entry == empty_start_entry(bootstrap)
     return replace(applied, empty_start=entry if is_wanted else "")
+
+
+def _with_later_source(observed: Observation, applied: AppliedCluster) -> AppliedCluster:
+    """Record a `spec.bootstrap.from` that the running cluster got for its next rebuild.
+
+    An EtcdCluster that is applied again would otherwise report that its retained volumes are not the requested data.
+    """
+    bootstrap, status = applied.spec.bootstrap, observed.cluster.status
+    if status.bootstrap is None or bootstrap.from_ is None or not bootstrap.from_.is_latest:
+        return applied
+    if reports_skipped_backup(status) or empty_start_entry(bootstrap) in applied.restore_history:
+        return applied
+    return replace(applied, restore_history=applied.restore_history | {bootstrap_history_entry(bootstrap)})
+
+
+def reports_skipped_backup(status: EtcdClusterStatus) -> bool:
+    """Whether the status says that `spec.bootstrap.from` was not restored."""
+    return status.restore is not None and (status.restore.id, status.restore.phase) == (BOOTSTRAP_REQUEST_ID, "Failed")
 
 
 def _initial_hibernation(observed: Observation) -> Hibernation | None:

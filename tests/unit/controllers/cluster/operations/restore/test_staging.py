@@ -7,16 +7,12 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.restore import RestoreProgress
+from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, CheckApply, Delete
 from etcd_operator.controllers.cluster.operations.order import derive_state
-from etcd_operator.controllers.cluster.operations.restore.request import (
-    hash_restore_request,
-    pending_restore_request,
-    requested_restore,
-)
+from etcd_operator.controllers.cluster.operations.restore.request import hash_restore_request, pending_restore_request
 from etcd_operator.controllers.cluster.operations.restore.staging import stage_restore
 from etcd_operator.controllers.cluster.operations.restore.volumes import next_retry_time
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
@@ -558,8 +554,8 @@ def test_retry_delay_grows_with_the_age_of_a_restore_except_in_a_migration(for_m
 def test_failed_bootstrap_from_backup_is_retried_unless_incompatible() -> None:
     source = {"from": {"store": STORE, "name": "old"}}
     observed = replace(with_spec(observation(recorded=False), bootstrap=source), agent_image="operator:1")
-    request = requested_restore(make_state(observed))
-    assert request
+    request = RestoreRequest.model_validate({"id": "bootstrap", "location": source["from"]})
+    observed = replace(observed, initial_data=InitialData(request=request))
     failed = PendingRestore(
         id=request.id,
         request_hash=hash_restore_request(request),
