@@ -133,11 +133,19 @@ rules:
   - externaletcd.io
   resources:
   - etcdbackupschedules
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - externaletcd.io
+  resources:
   - etcdkeyrestores
   verbs:
   - get
   - list
   - watch
+  - patch
 - apiGroups:
   - externaletcd.io
   resources:

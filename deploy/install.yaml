@@ -6877,8 +6877,12 @@ spec:
                 - identityRef
                 type: object
               from:
-                description: Data to read. It must be from this cluster, or from one that the cluster was restored
+                description: 'Data to read. It must be from this cluster, or from one that the cluster was restored
                   from. Immutable.
+
+
+                  Without a point, it is the moment before the last deletion of keys.objects, if a continuous backup
+                  has it.'
                 properties:
                   backupRef:
                     description: An EtcdBackup in the same namespace. The restore waits until it exists and is Completed.
@@ -7293,8 +7297,8 @@ spec:
                 description: The keys to restore. Keys with a lease, such as Events, are never restored. Immutable.
                 properties:
                   namespaces:
-                    description: Namespaces of the API server that uses the etcd. Each selects the Namespace object
-                      and all objects in it.
+                    description: Namespaces of the API server that uses the etcd. Without objects and resources,
+                      each means namespace/NAME.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -7304,9 +7308,24 @@ spec:
                     minItems: 1
                     type: array
                     x-kubernetes-list-type: set
+                  objects:
+                    description: 'Deleted objects as TYPE/NAME, such as namespace/shop, configmap/settings or widgets.example.com/blue.
+
+
+                      Each returns with what its deletion took along: the contents of a namespace, the objects of
+                      a CRD, or dependents.'
+                    items:
+                      maxLength: 507
+                      pattern: ^[a-z0-9][-a-z0-9.]*/[^/]+$
+                      type: string
+                    maxItems: 64
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: set
                   prefix:
                     description: 'Without the other fields, selects this key and all keys below it. Only whole path
-                      segments match, so /app does not select /apple.
+                      segments match, so /app does not select /apple. In the mode Missing, the keys must not be
+                      those of an API server.
 
 
                       With the other fields, the prefix of the API server. It is then required only if several API
@@ -7315,8 +7334,8 @@ spec:
                     minLength: 1
                     type: string
                   resources:
-                    description: Plural names, such as secrets or widgets.example.com. Each selects its objects
-                      in all namespaces, and its CRD.
+                    description: Types, such as secrets or widgets.example.com. Without objects, all missing objects
+                      of these types return.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -7328,8 +7347,8 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
                 x-kubernetes-validations:
-                - message: must specify prefix, namespaces or resources
-                  rule: has(self.prefix) || has(self.namespaces) || has(self.resources)
+                - message: must specify objects, namespaces, resources or prefix
+                  rule: has(self.prefix) || has(self.objects) || has(self.namespaces) || has(self.resources)
                 - message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: self == oldSelf
               mode:
@@ -7369,7 +7388,7 @@ spec:
               rule: '!has(self.from.snapshot)'
             - fieldPath: .keys
               message: may have only a prefix if mode is Replace
-              rule: self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)
+              rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
           status:
             description: Observed state of the key restore.
             properties:
@@ -7423,6 +7442,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              deletedAt:
+                description: When the deletion began, if it was found in a continuous backup. The source is then
+                  the revision before it.
+                format: date-time
+                maxLength: 64
+                type: string
               message:
                 description: Human-readable details of the phase, including any action to take.
                 maxLength: 4096
@@ -7462,6 +7487,15 @@ spec:
                     description: Value for spec.confirm.
                     maxLength: 512
                     type: string
+                  objects:
+                    description: The first objects or keys to write, starting with credentials and permissions.
+                      The pod's log has all of them.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                   resources:
                     description: The changes by resource.
                     items:
@@ -7493,6 +7527,14 @@ spec:
                   revision:
                     description: Revision of the cluster with which the backup was compared.
                     type: integer
+                  warnings:
+                    description: Effects that the preview cannot rule out.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - id
                 - revision
@@ -7512,9 +7554,18 @@ spec:
                   keys:
                     description: Number of keys that were created, overwritten or deleted.
                     type: integer
-                  recreated:
-                    description: Objects that a controller or a user created after the preview. They were not changed,
-                      and have another UID.
+                  objects:
+                    description: The first objects or keys that were created in the mode Missing. The pod's log
+                      has all keys.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  skipped:
+                    description: Objects that were not written, because they conflict with one that was created
+                      after the preview.
                     items:
                       maxLength: 512
                       type: string
@@ -9737,11 +9788,19 @@ rules:
   - externaletcd.io
   resources:
   - etcdbackupschedules
+  verbs:
+  - get
+  - list
+  - watch
+- apiGroups:
+  - externaletcd.io
+  resources:
   - etcdkeyrestores
   verbs:
   - get
   - list
   - watch
+  - patch
 - apiGroups:
   - externaletcd.io
   resources:

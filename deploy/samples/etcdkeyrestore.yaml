@@ -1,4 +1,4 @@
-# Previews the return of the deleted namespace "shop" from the latest backup of the schedule "sample".
+# Previews the return of the deleted namespace "shop" from the store of the schedule "sample".
 # No key is written until you set spec.confirm to the value of status.preview.id.
 apiVersion: externaletcd.io/v1alpha1
 kind: EtcdKeyRestore
@@ -11,4 +11,4 @@ spec:
     scheduleRef:
       name: sample
   keys:
-    namespaces: [shop]
+    objects: [namespace/shop]

@@ -366,17 +366,20 @@ def restore(
 def undelete(
     ctx: Context,
     name: Name,
+    objects: Annotated[
+        list[str] | None,
+        Argument(metavar="[TYPE/NAME]...", help="The deleted objects, such as namespace/shop.", show_default=False),
+    ] = None,
     kube_namespace: Annotated[
-        list[str] | None, Option(metavar="NAME", help="Select this namespace and its objects. Can be repeated.")
+        list[str] | None, Option(metavar="NAME", help="Only objects in this namespace. Can be repeated.")
     ] = None,
     resource: Annotated[
-        list[str] | None,
-        Option(metavar="PLURAL.GROUP", help="Select these objects in all namespaces, and their CRD. Can be repeated."),
+        list[str] | None, Option(metavar="TYPE", help="Only objects of this type, such as secrets. Can be repeated.")
     ] = None,
     prefix: Annotated[
         str | None,
         Option(
-            metavar="KEY", help="Select the keys at and below this path. With the other selections, the API server."
+            metavar="KEY", help="An application's keys at and below this path. For objects, the API server's prefix."
         ),
     ] = None,
     backup: Annotated[
@@ -401,25 +404,25 @@ def undelete(
 ) -> None:
     """Bring back deleted objects or keys, without rewinding the others.
 
-    etcd and its API servers keep running. The command shows a preview and asks for confirmation. It creates only the
-    keys that are missing. Choose a backup or a time before the deletion. The latest point can already lack the keys.
+    etcd and its API servers keep running. The command shows a preview and asks for confirmation. An object returns
+    with what its deletion took along, except for what a controller creates again or would do harm with.
+
+    Without --from and --at, the source is the moment before the named objects were deleted. That needs continuous
+    backup. Otherwise, it is the last backup.
 
     --replace returns one tenant to the backup. Stop that tenant's API servers first. A safety snapshot is taken.
     """
     from kubectl_etcd.commands.undelete import undelete_keys
+    from kubectl_etcd.model.key_restores import key_selection
 
-    fields = {
-        "prefix": prefix,
-        "namespaces": sorted(set(kube_namespace or ())),
-        "resources": sorted(set(resource or ())),
-    }
-    keys = {field: value for field, value in fields.items() if value}
-    if not keys:
-        raise BadParameter("Specify --kube-namespace, --resource or --prefix. -n is the namespace of the EtcdCluster.")
+    try:
+        keys = key_selection(objects or (), kube_namespace or (), resource or (), prefix)
+    except ValueError as error:
+        raise BadParameter(str(error)) from None
     if replace and list(keys) != ["prefix"]:
-        raise BadParameter("--replace requires --prefix, without --kube-namespace or --resource.")
-    if not backup and not at:
-        raise BadParameter("Specify --from or --at.")
+        raise BadParameter("--replace requires --prefix, without objects, --kube-namespace or --resource.")
+    if not (backup or at or objects or (kube_namespace and not resource)):
+        raise BadParameter("Name the deleted objects, or specify --from or --at.")
     undelete_keys(
         ctx.obj,
         name,

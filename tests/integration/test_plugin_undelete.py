@@ -19,6 +19,8 @@ PREVIEW = {
     "id": "0123456789ab",
     "revision": 9,
     "resources": [{"name": "configmaps", "create": 3, "skip": 1}],
+    "objects": ["configmaps shop/settings", "(2 more)"],
+    "warnings": ["Check the list."],
     "conflicts": ["Skipped services shop/web: its address is taken."],
 }
 
@@ -31,7 +33,7 @@ def backup(plugin: Plugin, kubectl: Kubectl) -> None:
 
 def undelete(plugin: Plugin, kubectl: Kubectl, *flags: str, answer: str, **status: str) -> tuple[int, str]:
     """Type `answer` on a terminal, and return the exit code and the output."""
-    command = plugin.command("undelete", "a", "--kube-namespace=shop", "--from=old", "--name=k", "--no-wait", *flags)
+    command = plugin.command("undelete", "a", "Namespace/shop", "--from=old", "--name=k", "--no-wait", *flags)
     with (
         terminal_with(answer) as stdin,
         subprocess.Popen(
@@ -57,9 +59,11 @@ def test_typed_name_confirms_the_preview_that_was_shown(plugin: Plugin, kubectl:
     assert code == 0, output
     before_prompt, _ = output.split("Type the name")
     assert "its address is taken" in before_prompt
+    assert "configmaps shop/settings" in before_prompt
+    assert "Check the list." in before_prompt
     assert "3 keys are created" in before_prompt
     (restore,) = key_restores(kubectl)
-    assert (restore["spec"]["confirm"], restore["spec"]["keys"]) == (PREVIEW["id"], {"namespaces": ["shop"]})
+    assert (restore["spec"]["confirm"], restore["spec"]["keys"]) == (PREVIEW["id"], {"objects": ["namespace/shop"]})
 
 
 def test_declined_preview_leaves_no_request(plugin: Plugin, kubectl: Kubectl) -> None:

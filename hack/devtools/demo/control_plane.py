@@ -81,7 +81,7 @@ def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
     demo.screen.heading("8. Delete the namespace, and bring it back while the API server keeps running")
     kubectl("delete", "namespace", "shop")
     kubectl("get", "namespace", "shop", must_fail=True)
-    demo.plugin("undelete", demo.etcd, "--kube-namespace=shop", f"--from={backup}", "--yes")
+    demo.plugin("undelete", demo.etcd, "namespace/shop", f"--from={backup}", "--yes")
     kubectl("get", "configmap", "prices", "-n", "shop", "--output=jsonpath={.data.book}")
 
 

@@ -15,6 +15,7 @@ from etcd_operator.api.base import (
     KindInfo,
     LocalObjectReference,
     Rule,
+    Time,
 )
 from etcd_operator.api.cel import duration_between, immutable
 from etcd_operator.api.cluster.access import NamespaceName
@@ -38,34 +39,40 @@ KeyRestorePhase = Literal[
 
 _IMMUTABLE = immutable("delete this EtcdKeyRestore and create another")
 _ResourceName = Annotated[str, Field(min_length=1, max_length=253, pattern="^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")]
+_ObjectName = Annotated[str, Field(max_length=507, pattern="^[a-z0-9][-a-z0-9.]*/[^/]+$")]
 _Texts = Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)]
 
 
 class KeySelection(ApiModel):
-    """The keys to restore. A key is selected if it matches one of the namespaces or one of the resources."""
+    """The keys to restore. The fields narrow each other."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            "has(self.prefix) || has(self.namespaces) || has(self.resources)",
-            "must specify prefix, namespaces or resources",
+            "has(self.prefix) || has(self.objects) || has(self.namespaces) || has(self.resources)",
+            "must specify objects, namespaces, resources or prefix",
         ),
         _IMMUTABLE,
     )
 
     prefix: Annotated[str, Field(min_length=1, max_length=256)] | None = None
     """Without the other fields, selects this key and all keys below it. Only whole path segments match, so /app does
-    not select /apple.
+    not select /apple. In the mode Missing, the keys must not be those of an API server.
 
     With the other fields, the prefix of the API server. It is then required only if several API servers share the etcd.
+    """
+    objects: Annotated[tuple[_ObjectName, ...], Field(min_length=1, max_length=64, json_schema_extra=SET)] | None = None
+    """Deleted objects as TYPE/NAME, such as namespace/shop, configmap/settings or widgets.example.com/blue.
+
+    Each returns with what its deletion took along: the contents of a namespace, the objects of a CRD, or dependents.
     """
     namespaces: (
         Annotated[tuple[NamespaceName, ...], Field(min_length=1, max_length=32, json_schema_extra=SET)] | None
     ) = None
-    """Namespaces of the API server that uses the etcd. Each selects the Namespace object and all objects in it."""
+    """Namespaces of the API server that uses the etcd. Without objects and resources, each means namespace/NAME."""
     resources: (
         Annotated[tuple[_ResourceName, ...], Field(min_length=1, max_length=32, json_schema_extra=SET)] | None
     ) = None
-    """Plural names, such as secrets or widgets.example.com. Each selects its objects in all namespaces, and its CRD."""
+    """Types, such as secrets or widgets.example.com. Without objects, all missing objects of these types return."""
 
 
 class EtcdKeyRestoreSpec(ApiModel):
@@ -78,7 +85,8 @@ class EtcdKeyRestoreSpec(ApiModel):
             field_path=".from.snapshot",
         ),
         Rule(
-            "self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)",
+            "self.mode != 'Replace'"
+            " || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)",
             "may have only a prefix if mode is Replace",
             field_path=".keys",
         ),
@@ -87,7 +95,10 @@ class EtcdKeyRestoreSpec(ApiModel):
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to write to. It keeps running. Immutable."""
     from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
-    """Data to read. It must be from this cluster, or from one that the cluster was restored from. Immutable."""
+    """Data to read. It must be from this cluster, or from one that the cluster was restored from. Immutable.
+
+    Without a point, it is the moment before the last deletion of keys.objects, if a continuous backup has it.
+    """
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires."""
     keys: KeySelection
@@ -130,8 +141,12 @@ class KeyRestorePreview(ApiModel):
     """Revision of the cluster with which the backup was compared."""
     resources: Annotated[tuple[KeyCounts, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """The changes by resource."""
+    objects: _Texts = ()
+    """The first objects or keys to write, starting with credentials and permissions. The pod's log has all of them."""
     conflicts: _Texts = ()
     """Objects that do not return as they were in the backup, each with the reason."""
+    warnings: _Texts = ()
+    """Effects that the preview cannot rule out."""
 
 
 class KeyRestoreResult(ApiModel):
@@ -139,8 +154,10 @@ class KeyRestoreResult(ApiModel):
 
     keys: int
     """Number of keys that were created, overwritten or deleted."""
-    recreated: _Texts = ()
-    """Objects that a controller or a user created after the preview. They were not changed, and have another UID."""
+    objects: _Texts = ()
+    """The first objects or keys that were created in the mode Missing. The pod's log has all keys."""
+    skipped: _Texts = ()
+    """Objects that were not written, because they conflict with one that was created after the preview."""
     deleted: _Texts = ()
     """Objects that were deleted again at once, for example because their owner does not exist. They do not count."""
 
@@ -160,6 +177,8 @@ class EtcdKeyRestoreStatus(ResourceStatus):
     """etcd cluster ID that the EtcdCluster had when the restore was requested. No other data is written to."""
     source: RestoreSource | None = None
     """The selected backup. Newer backups do not change the selection."""
+    deleted_at: Time | None = None
+    """When the deletion began, if it was found in a continuous backup. The source is then the revision before it."""
     preview: KeyRestorePreview | None = None
     """What a confirmation allows. The restore fails if the keys to write no longer match it."""
     safety_snapshot: ShortText | None = None

@@ -60,6 +60,9 @@ def choose_source(kubectl: Kubectl, cluster: EtcdCluster, flags: DataOptions, *,
         source = Source(backup_ref=LocalObjectReference(name=flags.backup))
         return Choice(source=source, decryption=choose_decryption(backup, flags.identity_secret), data=backup)
 
+    is_schedule = any(schedule.metadata.name == flags.backup for schedule in inventory.schedules)
+    if is_default_place and is_schedule and not inventory.find_backup(flags.backup):
+        raise CommandError(f"--from takes a backup, but {flags.backup} is a schedule. Use --schedule {flags.backup}.")
     place = place or default_place(inventory, name, flags.backup)
     source = place.source(flags.backup, target)
     command = restore_command(kubectl.scope(inventory.namespace), name, flags.identity_secret)

@@ -4,10 +4,12 @@ from contextlib import ExitStack
 from datetime import UTC, datetime
 
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestoreMode
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.undelete.request import pod_name
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
-from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import request_manifest
 from kubectl_etcd.commands.sources import choose_source
@@ -52,7 +54,7 @@ def undelete_keys(
         restore = objects.parse(EtcdKeyRestore, manifest)
         preview = restore.status.preview
         if preview:
-            view = terminal.render(preview_view(restore, datetime.now(UTC)))
+            view = terminal.render(preview_view(restore, _read_log(kubectl, restore), datetime.now(UTC)))
             (terminal.note if options.output else print)(f"\n{view}\n")
         if preview is None or restore.status.phase == "Failed":
             raise CommandError(restore.status.message)
@@ -67,8 +69,16 @@ def undelete_keys(
     finished = changes.finish(kubectl, EtcdKeyRestore, confirmed, options, verb="confirmed", check=key_restore_progress)
     if finished and (result := finished.status.result):
         for title, names in (
-            ("Created by another client first:", result.recreated),
+            ("Skipped, because of objects that were created after the preview:", result.skipped),
             ("Deleted again:", result.deleted),
         ):
             if names:
                 terminal.note("\n  ".join((title, *names)))
+
+
+def _read_log(kubectl: Kubectl, restore: EtcdKeyRestore) -> str:
+    try:
+        return kubectl.run("logs", pod_name(restore), f"--container={STORE_CONTAINER}")
+    except KubectlError as error:
+        terminal.note(f"Warning: Long lists are cut, because the pod's log is unavailable: {error}")
+        return ""

@@ -1,13 +1,40 @@
-"""Formats the preview of an EtcdKeyRestore, and decides when a wait for it ends."""
+"""Builds the selection of an EtcdKeyRestore, formats its preview, and decides when a wait for it ends."""
 
+from collections.abc import Iterable
 from datetime import datetime
 
 from rich.console import Group, RenderableType
 from rich.text import Text
 
 from etcd_operator.api.key_restore import EtcdKeyRestore
+from etcd_operator.core.keyspace.report import parse_preview_log
+from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.model.formats import moment, table
 from kubectl_etcd.model.progress import OperationError, Progress
+
+
+def key_selection(
+    objects: Iterable[str], namespaces: Iterable[str], resources: Iterable[str], prefix: str | None
+) -> Manifest:
+    """Return the value of spec.keys. Raises `ValueError` with a message for the user."""
+    fields = {
+        "prefix": prefix,
+        "objects": sorted(set(map(_object_reference, objects))),
+        "namespaces": sorted(set(namespaces)),
+        "resources": sorted({resource for listed in resources for resource in listed.lower().split(",")}),
+    }
+    if not any(fields.values()):
+        raise ValueError("Name the deleted objects, such as namespace/shop. For other keys, specify --prefix.")
+    return {field: value for field, value in fields.items() if value}
+
+
+def _object_reference(text: str) -> str:
+    resource, _, name = text.partition("/")
+    if not resource or not name or "/" in name:
+        raise ValueError(
+            f"{text} is not TYPE/NAME, such as configmap/settings. Its namespace goes in --kube-namespace."
+        )
+    return f"{resource.lower()}/{name}"
 
 
 def preview_progress(restore: EtcdKeyRestore) -> Progress:
@@ -23,8 +50,12 @@ def key_restore_progress(restore: EtcdKeyRestore) -> Progress:
     return Progress(f"{restore.status.phase}: {restore.status.message}", done=restore.status.phase == "Completed")
 
 
-def preview_view(restore: EtcdKeyRestore, now: datetime) -> Group:
-    """Return the source, the counts and the conflicts. The status must have a preview."""
+def preview_view(restore: EtcdKeyRestore, log: str, now: datetime) -> Group:
+    """Return the source, the counts, the objects and the conflicts. The status must have a preview.
+
+    Args:
+        log: That of the pod, which has the lists in full, or "".
+    """
     source, preview = restore.status.source, restore.status.preview
     assert source is not None
     assert preview is not None
@@ -32,10 +63,19 @@ def preview_view(restore: EtcdKeyRestore, now: datetime) -> Group:
     rows = ([counts.name, *(getattr(counts, action) for action in actions)] for counts in preview.resources)
     taken = f", as of {moment(source.time, now)}" if source.time else ""
     replayed = f" and the recorded writes up to revision {source.location.revision}" if source.location.revision else ""
-    lines: list[RenderableType] = [Text(f"Backup {source.location.stored_name}{replayed}{taken}", "bold"), ""]
-    lines.append(table(["RESOURCE", *map(str.upper, actions)], rows))
-    if preview.conflicts:
-        lines += ["", Text("Conflicts:", "bold yellow"), *(Text(f"  {text}") for text in preview.conflicts)]
+    lines: list[RenderableType] = [Text(f"Backup {source.location.stored_name}{replayed}{taken}", "bold")]
+    if restore.status.deleted_at:
+        lines.append(Text(f"That is just before the deletion began, at {moment(restore.status.deleted_at, now)}."))
+    lines += ["", table(["RESOURCE", *map(str.upper, actions)], rows)]
+    objects, conflicts = parse_preview_log(log)
+    if restore.spec.mode == "Replace":
+        objects, conflicts = [], list(preview.conflicts)
+    elif not log or len(objects) != sum(counts.create for counts in preview.resources):  # The log can be rotated.
+        objects, conflicts = list(preview.objects), list(preview.conflicts)
+    heading = "Missing:" if restore.status.phase == "Failed" else "To restore:"
+    for title, texts in ((Text(heading, "bold"), objects), (Text("Left out:", "bold yellow"), conflicts)):
+        if texts:
+            lines += ["", title, *(Text(f"  {text}") for text in texts)]
     return Group(*lines)
 
 
@@ -48,6 +88,7 @@ def key_restore_consequences(restore: EtcdKeyRestore) -> list[str]:
         return [
             f"{creations} keys are created. No key is overwritten or deleted.",
             "Controllers act on the restored objects at once. The contents of deleted volumes do not return.",
+            *restore.status.preview.warnings,
         ]
     overwrites, deletions = sum(item.overwrite for item in counts), sum(item.delete for item in counts)
     return [

@@ -1,6 +1,8 @@
 """`kubectl etcd undelete` brings back deleted objects of a kubeadm cluster whose etcd is an EtcdCluster."""
 
 import json
+import os
+import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,15 +12,9 @@ import pytest
 from devtools.kube import is_ready_pod
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
-from e2e.framework.backups import (
-    apply_backup,
-    apply_s3_secrets,
-    pass_a_moment,
-    start_recording,
-    store_of,
-    wait_backup_state,
-)
+from e2e.framework.backups import apply_backup, apply_s3_secrets, start_recording, store_of, wait_backup_state
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace
+from e2e.framework.ordinary_life import OrdinaryLife
 from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster
 from localcluster import versions
@@ -138,7 +134,7 @@ def wait_until_served(tenant: Tenant) -> None:
 
 def test_namespace_and_crd_return(etcd: Etcd, tenant: Tenant, s3: S3Server) -> None:
     cluster, plugin = tenant.cluster(), Plugin(etcd.cluster.kubeconfig, etcd.namespace)
-    resources = "deployments,replicasets,pods,services,secrets,serviceaccounts,configmaps,widgets"
+    resources = "deployments,replicasets,services,secrets,serviceaccounts,configmaps,widgets"
     start_recording(etcd, s3)
     cluster.apply(SHOP)
     cluster.kubectl("wait", f"crd/{CRD}", "--for=condition=Established")
@@ -150,20 +146,38 @@ def test_namespace_and_crd_return(etcd: Etcd, tenant: Tenant, s3: S3Server) -> N
     stored = etcd.call_member("a-0", lambda client, member: client.get(member, b"/registry/secrets/shop/token"))
     assert stored is not None
     assert stored.startswith(b"k8s:enc:")
-    before, moment = uids(cluster, resources, "shop") | uids(cluster, "widgets", "default"), pass_a_moment()
-    undelete = ("undelete", "a", "--kube-namespace=shop", f"--resource={CRD}", f"--at={moment}")
+    before = uids(cluster, resources, "shop") | uids(cluster, "widgets", "default")
+    undelete = ("undelete", "a", "namespace/shop", f"crd/{CRD}")
 
     with tenant.under_write_load():
         cluster.kubectl("delete", "namespace/shop", f"crd/{CRD}")
-        print(plugin.run(*undelete, "--dry-run"))
+        # The cluster's other Secrets are from before the encryption.
+        assert "no current secrets are stored with the encryption key" in plugin.run(*undelete, "--dry-run")
+        cluster.kubectl("create", "secret", "generic", "proof", "-n", "default")
         assert cluster.get("namespaces", None, "shop") is None
-        plugin.run(*undelete, "--name=back", "--yes")
+        print(plugin.run(*undelete, "--name=back", "--yes"))
         wait_until_served(tenant)
     assert tenant.refused == 0, tenant.last_error
     after = uids(cluster, resources, "shop") | uids(cluster, "widgets", "default")
     result = etcd.wait_phase("etcdkeyrestores", "back", "Completed", timeout=10)["result"]
-    assert {name for name in before if after.get(name) != before[name]} == set(result.get("recreated", ()))
+    assert {name for name in before if after.get(name) != before[name]} == set(result.get("skipped", ()))
     assert cluster.kubectl("get", "secret/token", "-n", "shop", "-o", "jsonpath={.data.token}") == "cGxhaW4tdGV4dA=="
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("E2E_UNDELETE_SEEDS", "2"))))
+def test_undelete_after_ordinary_life_harms_nothing(etcd: Etcd, tenant: Tenant, s3: S3Server, seed: int) -> None:
+    life = OrdinaryLife(tenant, NODE, seed)
+    start_recording(etcd, s3)
+    life.begin()
+    apply_backup(etcd, life.shop, store_of(etcd, s3))
+    wait_backup_state(etcd, life.shop, "Completed", timeout=120)
+    life.go_on()
+    selection = life.have_accident()
+    source = () if life.is_recorded else (f"--from={life.shop}",)
+    preview = Plugin(etcd.cluster.kubeconfig, etcd.namespace).run("undelete", "a", *selection, *source, "--yes")
+    print(preview)
+    life.check(preview)
+    life.end()
 
 
 def test_many_objects_return_although_the_pod_is_killed(
@@ -186,17 +200,16 @@ def test_many_objects_return_although_the_pod_is_killed(
 
     with tenant.under_write_load(), ThreadPoolExecutor(1) as thread:
         plugin = Plugin(etcd.cluster.kubeconfig, etcd.namespace)
-        command = thread.submit(
-            plugin.run, "undelete", "a", "--kube-namespace=many", "--from=many", "--name=many", "--yes"
-        )
+        command = thread.submit(plugin.run, "undelete", "a", "namespace/many", "--from=many", "--name=many", "--yes")
         while not count():
             assert not command.done(), command.result()
-        (pod,) = (pod for pod in etcd.cluster.list("pods", etcd.namespace) if pod["metadata"]["name"].endswith("-keys"))
+        pods = etcd.cluster.list("pods", etcd.namespace)
+        (pod,) = (pod for pod in pods if re.fullmatch("many-.*-keys", pod["metadata"]["name"]))
         assert local.exec(pod["spec"]["nodeName"], ["pkill", "-KILL", "-f", "agent restore-keys"]).returncode == 0
         assert count() < MANY
         command.result()
     assert tenant.refused == 0, tenant.last_error
     after = uids(cluster, "configmaps", "many")
     result = etcd.wait_phase("etcdkeyrestores", "many", "Completed", timeout=10)["result"]
-    assert {name for name in before if after.get(name) != before[name]} <= set(result.get("recreated", ()))
+    assert {name for name in before if after.get(name) != before[name]} <= set(result.get("skipped", ()))
     assert len(after) == len(before)

@@ -1,8 +1,7 @@
-"""The programs `restore-keys` and `usage` against real etcd, and on objects that a real kube-apiserver has stored."""
+"""The programs `restore-keys` and `usage` against real etcd."""
 
 import asyncio
 import json
-import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -25,12 +24,9 @@ from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTas
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.keyspace.transactions import TransactionLimits
 from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, UsageTask
-from integration.api_server import ApiServer
 from integration.continuous import Lab, continuous_lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION
 from integration.support import until
-from localcluster.build.artifacts import ensure_kubectl
-from localcluster.progress import Progress
 
 ALL_VERSIONS = pytest.mark.parametrize(
     "lab",
@@ -106,7 +102,8 @@ async def test_only_missing_keys_without_a_lease_are_created(lab: Lab) -> None:
     await lab.put(b"/app/2", value=b"after the preview")
 
     for _attempt in range(2):
-        assert await pod.run(preview) == {"result": {"keys": 201, "recreated": ["/app/2"], "deleted": []}}
+        result = (await pod.run(preview))["result"]
+        assert (result["keys"], result["skipped"], result["deleted"]) == (201, ["/app/2"], [])
     assert await values(lab) == small | large | {b"/app/1": b"before the preview", b"/app/2": b"after the preview"}
 
 
@@ -177,7 +174,7 @@ async def test_key_that_is_deleted_again_does_not_count(lab: Lab) -> None:
     preview = await pod.run()
     lab.monkeypatch.setattr(restore, "SETTLE_SECONDS", 2)
     result, _ = await asyncio.gather(pod.run(preview), collect_garbage())
-    assert result == {"result": {"keys": 1, "recreated": [], "deleted": ["/app/orphan"]}}
+    assert result == {"result": {"keys": 1, "objects": ["/app/kept"], "skipped": [], "deleted": ["/app/orphan"]}}
 
 
 @pytest.mark.parametrize("prefix", ["/tenants", "/tenants/a/secrets"])
@@ -207,47 +204,6 @@ async def test_replace_changes_only_its_prefix(lab: Lab) -> None:
     await lab.put(b"/reddish/b")
     assert "result" in await pod.run(preview)
     assert await values(lab) == expected | {b"/reddish/a": b"later", b"/reddish/b": b"value"}
-
-
-@pytest.mark.slow
-async def test_objects_of_a_real_api_server_are_understood(lab: Lab, tmp_path: Path) -> None:
-    folder, files = tmp_path / "api", lab.certificate()
-    folder.mkdir()
-    flags = {"etcd-cafile": f"{files}/ca.crt", "etcd-certfile": f"{files}/tls.crt", "etcd-keyfile": f"{files}/tls.key"}
-    server = ApiServer(folder, etcd={"etcd-servers": lab.etcd.members["m0"].client_url, **flags})
-
-    def kubectl(*arguments: str) -> str:
-        command = [str(ensure_kubectl(Progress())), f"--kubeconfig={server.admin_kubeconfig}", *arguments]
-        return subprocess.check_output(command, text=True, timeout=60)
-
-    try:
-        await asyncio.to_thread(server.start)
-        kubectl("create", "namespace", "shop")
-        kubectl("create", "service", "nodeport", "web", "--tcp=80", "--node-port=30080", "-n", "shop")
-        kubectl("create", "configmap", "orders", "-n", "shop")
-        uid = kubectl("get", "configmap/orders", "-n", "shop", "-o", "jsonpath={.metadata.uid}")
-        pod = await Pod.for_new_backup(lab, Selection(namespaces=("shop",)))
-        kubectl("delete", "service/web", "configmap/orders", "-n", "shop")
-        kubectl("create", "service", "nodeport", "other", "--tcp=80", "--node-port=30080")
-        preview = await pod.run()
-        (conflict,) = preview["preview"]["conflicts"]
-        assert "services default/other has taken its node port 30080" in conflict
-        assert await pod.run(preview) == {"result": {"keys": 1, "recreated": [], "deleted": []}}
-        assert kubectl("get", "configmap/orders", "-n", "shop", "-o", "jsonpath={.metadata.uid}") == uid
-
-        kubectl("delete", "namespace", "shop", "--wait=false")  # No controller finishes this deletion.
-        assert "namespaces shop is still being deleted" in (await pod.run())["refusal"]
-        assert "A client has written" in await refusal_of_replace(lab)
-    finally:
-        server.close()
-
-
-async def refusal_of_replace(lab: Lab) -> str:
-    """Preview a Replace for as long as a running API server needs to renew its leases."""
-    lab.monkeypatch.setattr(restore, "QUIET_SECONDS", 11)
-    pod = await Pod.for_new_backup(lab, Selection(prefix="/registry"), replaces=True)
-    await lab.put(b"/registry/configmaps/shop/later")
-    return str((await pod.run())["refusal"])
 
 
 @ALL_VERSIONS

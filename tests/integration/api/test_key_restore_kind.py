@@ -31,7 +31,9 @@ def test_defaults_neither_replace_nor_confirm(kubectl: Kubectl) -> None:
 @pytest.mark.parametrize(
     ("spec", "field", "message"),
     [
-        ({"keys": {}}, "spec.keys", "must specify prefix, namespaces or resources"),
+        ({"keys": {}}, "spec.keys", "must specify objects, namespaces, resources or prefix"),
+        ({"keys": {"objects": ["shop"]}}, "spec.keys.objects[0]", "should match"),
+        ({"keys": {"prefix": "/a", "objects": ["ns/shop"]}, "mode": "Replace"}, "spec.keys", "only a prefix"),
         ({"keys": {"prefix": ""}}, "spec.keys.prefix", "at least 1 chars"),
         ({"keys": {"namespaces": ["a/b"]}}, "spec.keys.namespaces[0]", "should match"),
         ({"keys": {"prefix": "/a", "namespaces": ["shop"]}, "mode": "Replace"}, "spec.keys", "only a prefix"),

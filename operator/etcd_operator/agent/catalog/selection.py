@@ -8,26 +8,50 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter
 
+from etcd_operator.agent.catalog.deletion import find_deletion
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous.timeline import locate
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.encryption import identities_for
 from etcd_operator.agent.store.interface import BackupStore
-from etcd_operator.core.catalog.selection import Point, Query, may_be_recorded_soon, select
+from etcd_operator.core.catalog.selection import Point, Query, is_in_next_segment, may_be_recorded_soon, select
+from etcd_operator.core.continuous.segments import timeline_of
+from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode
+from etcd_operator.core.kube.timestamps import timestamp
 
 POLL_SECONDS: Final = 3.0
 
 
 async def select_point(query: Query, store: BackupStore) -> dict[str, Any]:
     """Return the result of `Point.to_result`, once the keys for that point are known to work. Raises `AgentError`."""
-    point = await _wait_for_point(query, store)
+    point, deleted_at = await _find_point_before_deletion(query, store) or (await _wait_for_point(query, store), None)
     identities_for(point.base, os.environ)
     if point.needs_replay:
         revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)
         point = replace(point, revision=revision, time=query.target.time or max(point.time, time or point.time))
-    return point.to_result()
+    return point.to_result() | ({"deleted_at": timestamp(deleted_at)} if deleted_at else {})
+
+
+async def _find_point_before_deletion(query: Query, store: BackupStore) -> tuple[Point, datetime] | None:
+    """Return the point and the time of the deletion, or None if none is wanted or recorded."""
+    if query.deletion is None:
+        return None
+    timeline = timeline_of(query.cluster.key.partition("/")[0], query.cluster.cluster_id)
+    while True:
+        catalog, now = query.part_of(await read_catalog(store)).of_timeline(timeline), datetime.now(UTC)
+        if not is_in_next_segment(query.deletion.requested_at, catalog, now):
+            break
+        await wait_for_next_segment()
+    deletion = await find_deletion(store, catalog.bases, query.deletion.selection) if catalog.bases else None
+    if deletion is None:
+        return None
+    choice = select(catalog, replace(query, target=Target(revision=deletion.revision - 1)), now)
+    if not isinstance(choice, Point):
+        message = f"The deletion began at {timestamp(deletion.time)}. {choice.message}"
+        raise AgentError(ErrorCode(choice.code), message, retryable=False)
+    return choice, deletion.time
 
 
 async def _wait_for_point(query: Query, store: BackupStore) -> Point:

@@ -5,13 +5,12 @@ The program reads the snapshot file directly. A temporary etcd would add nothing
 
 import asyncio
 import hashlib
-import json
 import os
-from collections import Counter
-from collections.abc import Mapping, Sequence, Set
+from collections import defaultdict
+from collections.abc import AsyncIterator, Mapping, Sequence, Set
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +31,6 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION, Endpoint, GuardedWrite, KeyValue, MemberReport, hex_id
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_SNAPSHOT, TASK_VARIABLE, ErrorCode
 from etcd_operator.core.keyspace.changes import (
-    OTHER_KEYS,
     Change,
     Changes,
     Comparison,
@@ -43,12 +41,16 @@ from etcd_operator.core.keyspace.changes import (
     plan_missing,
     plan_replace,
 )
-from etcd_operator.core.keyspace.layout import printable
+from etcd_operator.core.keyspace.layout import VOLUMES, KeyLayout, KeyRange, Location, printable, range_of_directory
 from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
-from etcd_operator.core.keyspace.selection import RefusedError, ranges_to_compare, select_keys
+from etcd_operator.core.keyspace.report import WRITTEN, limit_refusal, limit_texts, preview_fields, preview_log
+from etcd_operator.core.keyspace.selection import RefusedError, select_keys
 from etcd_operator.core.keyspace.transactions import build_transactions
 from etcd_operator.core.snapshot.database import CurrentKeys
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+from etcd_operator.core.undelete.rules import plan_undelete
+from etcd_operator.core.undelete.scope import Scope, find_scope, ranges_to_compare
+from etcd_operator.core.undelete.state import Encoding, Undelete
 
 #: How long a prefix must have no writes before a Replace. A kube-apiserver renews its leases every 10 seconds.
 QUIET_SECONDS = 20.0
@@ -58,9 +60,6 @@ SETTLE_SECONDS = 2.0
 _KEYS_PER_PAGE = 64
 #: A value takes whole pages of the database, or shares pages that are not full.
 _SPACE_FACTOR = 1.5
-#: The lists in a result must fit into the termination message of 4 KiB together.
-_MAX_COUNTS_BYTES, _MAX_TEXTS_BYTES = 1600, 1500
-_MAX_TEXTS = 50
 _MIB = 2**20
 
 
@@ -127,6 +126,14 @@ class KeyRestore:
         self._client = client
         self._endpoint = endpoint
         self._progress = progress
+        self._layout = KeyLayout(backup)
+        self._live_encodings: dict[str, set[Encoding]] = {}
+
+    @cached_property
+    def _scope(self) -> Scope | None:
+        """None for a plain prefix. Raises `RefusedError`."""
+        selection = self._task.selection
+        return find_scope(self._backup, selection, self._layout) if selection.selects_objects else None
 
     async def run(self) -> dict[str, Any]:
         """Return the pod's result. Raises `AgentError` if another attempt may succeed."""
@@ -142,32 +149,37 @@ class KeyRestore:
     async def _preview(self) -> dict[str, Any]:
         comparison = await self._compare()
         changes = self._plan(comparison)
+        print(*preview_log(comparison, changes), sep="\n")
         preview = {
             "id": self._preview_id(comparison, changes),
             "revision": comparison.preview_revision,
-            "resources": _limit_counts(changes.count_by_resource(comparison)),
-            "conflicts": _limit_texts(changes.conflicts),
+            **preview_fields(comparison, changes),
         }
         try:
+            if changes.refusal:
+                raise RefusedError(changes.refusal)
             if not changes.writes:
-                raise RefusedError(
-                    f"There is nothing to restore: all {len(changes.skipped)} selected keys of the backup are skipped. "
+                advice = (
                     "Keys with a lease are never restored. If other keys are missing, choose a backup or a time from "
                     "before their deletion."
+                )
+                raise RefusedError(
+                    f"There is nothing to restore: all {len(changes.skipped)} selected keys of the backup are skipped. "
+                    + ("The preview has the reasons." if changes.obstacles else advice)
                 )
             await self._prepare(comparison, changes)
             if self._task.replaces:
                 await asyncio.sleep(QUIET_SECONDS)
                 check_no_other_writer(await self._read_again(comparison), self._task.selection)
         except RefusedError as error:
-            return {"preview": preview, "refusal": str(error)}
+            return {"preview": preview, "refusal": limit_refusal(str(error))}
         return {"preview": preview}
 
     async def _write(self, confirmed: ConfirmedPreview) -> dict[str, Any]:
         comparison = await self._compare()
         if self._task.replaces:
             check_no_other_writer(comparison, self._task.selection)
-        changes = self._plan(comparison)
+        changes = self._plan(comparison if self._task.replaces else comparison.without_later_keys())
         if self._preview_id(comparison, changes) != confirmed.id:
             raise RefusedError(
                 "The preview is out of date. A selected key was deleted after it, or the conflicts have changed."
@@ -175,32 +187,52 @@ class KeyRestore:
         transactions = await self._prepare(comparison, changes)
         if self._pending(comparison, changes) and datetime.now(UTC) > confirmed.expires_at:
             raise RefusedError("The restore expired before its pod could write (spec.timeout).")
-        rejected = []
-        self._progress.begin("Writing", len(transactions))
-        for number, transaction in enumerate(transactions, 1):
-            rejected += await self._send(transaction)
-            if rejected and self._task.replaces:
+        self._progress.begin("Writing", len(changes.writes))
+        if not self._task.replaces:
+            return await self._create(comparison, changes)
+        for transaction in transactions:
+            if rejected := await self._send(transaction):
                 raise other_writer_error(comparison, rejected[0])
-            self._progress.done = number
-            print(f"Sent {number} of {len(transactions)} transactions.", flush=True)
         await asyncio.sleep(SETTLE_SECONDS)
         comparison = await self._read_again(comparison)
-        if self._task.replaces:
-            check_no_other_writer(comparison, self._task.selection)
-            if remaining := self._plan(comparison).writes:
-                raise other_writer_error(comparison, remaining[0].key)
-            return {"keys": len(changes.writes)}
-        return _verify_created(comparison, changes, set(rejected))
+        check_no_other_writer(comparison, self._task.selection)
+        if remaining := self._plan(comparison).writes:
+            raise other_writer_error(comparison, remaining[0].key)
+        return {"keys": len(changes.writes)}
+
+    async def _create(self, comparison: Comparison, confirmed: Changes) -> dict[str, Any]:
+        """Create the confirmed keys. PersistentVolumes follow once their claims are seen to exist."""
+        volumes = {change.key for change in confirmed.writes if comparison.resource_of(change.key) == VOLUMES}
+        others = {change.key for change in confirmed.writes} - volumes
+        written = await self._create_allowed(comparison.without_restored_keys(), others)
+        if volumes:
+            comparison = await self._read_again(comparison)
+            # A claim that is still missing will not return.
+            selected = {
+                key: facts for key, facts in comparison.selected.items() if key in comparison.live or key in volumes
+            }
+            written |= await self._create_allowed(replace(comparison, selected=selected), volumes)
+        await asyncio.sleep(SETTLE_SECONDS)
+        return _verify_created(await self._read_again(comparison), confirmed, written)
+
+    async def _create_allowed(self, comparison: Comparison, keys: Set[bytes]) -> set[bytes]:
+        """Create those of the keys that the objects from after the preview still allow, and return the created ones."""
+        writes = [change for change in self._plan(comparison).writes if change.key in keys]
+        written = {change.key for change in writes}
+        for transaction in build_transactions(writes, comparison.resource_of, self._task.limits):
+            written.difference_update(await self._send(transaction))
+        return written
 
     async def _compare(self) -> Comparison:
         self._progress.begin("Comparing")
-        selection = self._task.selection
-        layout = selection.layout_of(self._backup)
-        selected = {key: KeyFacts.of(self._backup[key], layout) for key in select_keys(self._backup, selection, layout)}
+        keys = self._scope.keys if self._scope else select_keys(self._backup, self._task.selection)
+        selected = {key: KeyFacts.of(self._backup[key], self._layout) for key in keys}
         revision = self._task.confirmed.revision if self._task.confirmed else await self._read_revision()
         comparison = Comparison(
-            layout=layout, backup=self._backup, selected=selected, live={}, preview_revision=revision
+            layout=self._layout, backup=self._backup, selected=selected, live={}, preview_revision=revision
         )
+        if self._scope:
+            self._live_encodings = await self._read_encodings(comparison, self._scope.prefix)
         return await self._read_again(comparison, None if self._task.confirmed else revision)
 
     async def _read_again(self, comparison: Comparison, revision: int | None = None) -> Comparison:
@@ -208,13 +240,31 @@ class KeyRestore:
         await self._read_status()
         revision = revision or await self._read_revision()
         live: dict[bytes, KeyFacts] = {}
-        for start, end in sorted(ranges_to_compare(self._task.selection, comparison.selected, comparison.layout)):
-            pages = read_pages(self._client, self._endpoint, start, end, revision=revision, max_keys=_KEYS_PER_PAGE)
-            async for page in pages:
-                live |= {pair.key: KeyFacts.of(pair, comparison.layout) for pair in page.pairs}
+        ranges = ranges_to_compare(comparison, self._scope) if self._scope else self._task.selection.ranges
+        for key_range in sorted(ranges):
+            async for page in self._read_range(key_range, revision):
+                live |= page
                 if self._progress.phase == "Comparing":  # The number of live keys is an estimate.
                     self._progress.update(len(live), len(comparison.selected))
         return replace(comparison, live=live)
+
+    async def _read_encodings(self, comparison: Comparison, prefix: bytes) -> dict[str, set[Encoding]]:
+        """Read the live objects of each resource, until they have shown all encodings of the selected ones."""
+        wanted: defaultdict[str, set[Encoding]] = defaultdict(set)
+        for key, facts in comparison.selected.items():
+            wanted[comparison.resource_of(key)].add(Encoding.of(facts, comparison.resource_of(key)))
+        found: dict[str, set[Encoding]] = {resource: set() for resource in wanted}
+        for resource, encodings in found.items():
+            async for page in self._read_range(range_of_directory(Location(prefix, resource).directory), revision=0):
+                encodings.update(Encoding.of(facts, resource) for facts in page.values())
+                if encodings >= wanted[resource]:
+                    break
+        return found
+
+    async def _read_range(self, key_range: KeyRange, revision: int) -> AsyncIterator[dict[bytes, KeyFacts]]:
+        pages = read_pages(self._client, self._endpoint, *key_range, revision=revision, max_keys=_KEYS_PER_PAGE)
+        async for page in pages:
+            yield {pair.key: KeyFacts.of(pair, self._layout) for pair in page.pairs}
 
     async def _read_revision(self) -> int:
         return (await self._client.range(self._endpoint, b"\0", b"\1", limit=1, keys_only=True)).revision
@@ -234,6 +284,14 @@ class KeyRestore:
         return report
 
     def _plan(self, comparison: Comparison) -> Changes:
+        if self._scope:
+            state = Undelete(
+                comparison=comparison,
+                scope=self._scope,
+                live_encodings=self._live_encodings,
+                is_before_deletion=self._task.is_before_deletion,
+            )
+            return plan_undelete(state)
         if not self._task.replaces:
             return plan_missing(comparison)
         check_one_tenant(comparison, self._task.selection, [prefix.encode() for prefix in self._task.known_prefixes])
@@ -274,41 +332,21 @@ class KeyRestore:
         ]
         await self._check_writable()
         applied = await self._client.write_guarded(self._endpoint, writes)
+        self._progress.done += len(writes)
         return [write.key for write, is_applied in zip(writes, applied, strict=True) if not is_applied]
 
 
-def _verify_created(comparison: Comparison, changes: Changes, rejected: Set[bytes]) -> dict[str, Any]:
-    """Return the result of the mode Missing. A `rejected` key existed, but an earlier attempt may have created it."""
-    recreated, deleted = [], []
+def _verify_created(comparison: Comparison, changes: Changes, written: Set[bytes]) -> dict[str, Any]:
+    """Return the result of the mode Missing, and log the keys. An earlier attempt may have `written` further ones."""
+    restored, skipped, deleted = [], [], []
     for key in (change.key for change in changes.writes):
         wanted, live = comparison.selected[key], comparison.live.get(key)
-        if live is None or live.is_terminating:
+        if key in written and (live is None or live.is_terminating or live.has_other_uid(wanted)):
             deleted.append(comparison.describe(key))
-        elif live.has_other_uid(wanted) or (key in rejected and not wanted.metadata and live.digest != wanted.digest):
-            recreated.append(comparison.describe(key))
-    keys = len(changes.writes) - len(recreated) - len(deleted)
-    return {"keys": keys, "recreated": _limit_texts(recreated), "deleted": _limit_texts(deleted)}
-
-
-def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:
-    """List the resources with the most writes first. Those that do not fit are added to `OTHER_KEYS`."""
-    listed: list[dict[str, Any]] = []
-    others = Counter[str]()
-    for name, count in sorted(counts.items(), key=lambda item: (item[1]["skip"] - item[1].total(), item[0])):
-        entry = {"name": printable(name.encode()), **count}
-        if name != OTHER_KEYS and _json_bytes([*listed, entry]) <= _MAX_COUNTS_BYTES:
-            listed.append(entry)
+        elif key in written or (live and live.is_copy_of(wanted) and not live.is_terminating):
+            restored.append(comparison.describe(key))
+            print(WRITTEN + printable(key, limit=None))
         else:
-            others += count
-    return [*listed, {"name": OTHER_KEYS, **others}] if others else listed
-
-
-def _limit_texts(texts: Sequence[str]) -> list[str]:
-    for count in range(len(texts)):
-        if _json_bytes(texts[: count + 1]) > _MAX_TEXTS_BYTES or count == _MAX_TEXTS:
-            return [*texts[:count], f"({len(texts) - count} more)"]
-    return list(texts)
-
-
-def _json_bytes(value: object) -> int:
-    return len(json.dumps(value, separators=(",", ":")))
+            skipped.append(comparison.describe(key))
+    lists = {"objects": restored, "skipped": skipped, "deleted": deleted}
+    return {"keys": len(restored), **{field: limit_texts(names) for field, names in lists.items()}}

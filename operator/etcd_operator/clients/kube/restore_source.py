@@ -8,7 +8,7 @@ from itertools import chain
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.encryption import Decryption
-from etcd_operator.api.key_restore import AnyRestore
+from etcd_operator.api.key_restore import AnyRestore, EtcdKeyRestore
 from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -33,6 +33,7 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import SetStatus
+from etcd_operator.core.undelete.request import deletion_query
 
 #: The data that a source means or why that is unknown, and the run of the pod that selects it, if it needs one.
 Resolution = tuple[RestoreSource | Problem, StoreRun | None]
@@ -55,6 +56,8 @@ async def resolve_source(
         raw = await kube.get(ETCDBACKUPS, namespace, name)
         return restore_source_of(EtcdBackup.model_validate(raw)) if raw else not_found_problem("EtcdBackup", name), None
     query = Query(name=source.name or "", target=Target(time=source.time, revision=source.revision))
+    if isinstance(owner, EtcdKeyRestore):
+        query = replace(query, deletion=deletion_query(owner))
     store, origin = source.store, cluster.metadata.name
     if source.schedule_ref:
         name = source.schedule_ref.name

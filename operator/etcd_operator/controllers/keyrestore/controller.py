@@ -1,7 +1,4 @@
-"""The EtcdKeyRestore reconcile loop: observe, plan, execute, update the status.
-
-The object owns its pods, so deleting it stops the restore without a finalizer.
-"""
+"""The EtcdKeyRestore reconcile loop: observe, plan, execute, update the status."""
 
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.controllers.keyrestore.observe import observe
@@ -22,14 +19,18 @@ class EtcdKeyRestoreController(BaseController[Memory]):
     memory_type = Memory
     final_phases = ("Completed", "Failed")
 
+    async def finalize(self, memory: Memory, raw: Manifest) -> Result:
+        return await self.sync(memory, raw)  # A deleted restore needs the same cleanup as a finished one.
+
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         restore = EtcdKeyRestore.model_validate(raw)
         observed = await observe(self._kube, self._context.store_runs, restore, self._clock.now())
         executor = Executor.of(self._context, memory, raw)
-        if restore.is_finished:
+        if observed.has_ended:
             self._set_dependencies(memory)
             await executor.execute(cleanup_steps(observed))
-            await self._write_status(memory.key, raw, refresh_finished_status(observed), ())
+            if not memory.terminating:
+                await self._write_status(memory.key, raw, refresh_finished_status(observed), ())
             return Result()
         self._set_dependencies(memory, *_dependency_keys(restore))
         plan = plan_key_restore(observed)

@@ -16,21 +16,25 @@ from etcd_operator.clients.kube.restore_source import (
     resolve_restore_source,
 )
 from etcd_operator.clients.kube.store_pods import StoreRunReader
-from etcd_operator.controllers.keyrestore.resources import build_run, pod_name
+from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.keyrestore.state import Observation, snapshot_name
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.views import Pod
+from etcd_operator.core.undelete.request import pod_name
 
 
 async def observe(kube: Kube, runs: StoreRunReader, restore: EtcdKeyRestore, now: datetime) -> Observation:
     """Read what the restore's phase needs. Raises `KubeError`."""
     observed = Observation(restore=restore, at=now)
-    if not restore.is_finished:
+    if not observed.has_ended:
         observed = await _observe_unfinished(kube, runs, observed)
-    pods = [None if observed.search else await find_selection_pod(kube, restore, restore.spec.from_)]
-    if restore.is_finished or restore.status.phase in ("AwaitingConfirmation", "Snapshotting"):
-        pods.append(Pod.optional(await kube.get(PODS, restore.metadata.namespace, pod_name(restore))))
-    return replace(observed, unneeded_pods=tuple(filter(None, pods)))
+    search_pod = None if observed.search else await find_selection_pod(kube, restore, restore.spec.from_)
+    pod = (
+        observed.run.pod
+        if observed.run
+        else Pod.optional(await kube.get(PODS, restore.metadata.namespace, pod_name(restore)))
+    )
+    return replace(observed, finished_search=search_pod, pod=pod)
 
 
 async def _observe_unfinished(kube: Kube, runs: StoreRunReader, observed: Observation) -> Observation:

@@ -17,9 +17,12 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Create, Step
+from etcd_operator.core.steps import Create, Step, update_metadata
+from etcd_operator.core.undelete.request import pod_name
 
 #: A source with one of these problems cannot be corrected, because `spec.from` is immutable.
 _FINAL_SOURCE_REASONS = (
@@ -30,14 +33,21 @@ _FINAL_SOURCE_REASONS = (
 
 
 def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
-    """Delete the pods of earlier phases."""
-    return tuple(step for pod in observed.unneeded_pods for step in delete_store_pod(pod))
+    """Stop the pods of a restore that has ended, and remove its finalizer."""
+    finalizer = update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: False})
+    return (*_stop_pod(observed), *delete_store_pod(observed.finished_search), *finalizer)
+
+
+def _stop_pod(observed: Observation) -> tuple[Step, ...]:
+    """A pod that has its result remains as long as the EtcdKeyRestore, because its log lists all keys."""
+    pod = observed.pod
+    return () if pod and isinstance(helper_status(pod), Succeeded) else delete_store_pod(pod)
 
 
 def plan_key_restore(observed: Observation) -> KeyRestorePlan:
     """Return the plan for an unfinished restore."""
     plan = next(filter(None, (rule(observed) for rule in _RULES)), None) or _write_keys(observed)
-    return replace(plan, steps=(*observed.damage_marks, *cleanup_steps(observed), *plan.steps))
+    return replace(plan, steps=(*observed.damage_marks, *delete_store_pod(observed.finished_search), *plan.steps))
 
 
 def current_phase(observed: Observation) -> KeyRestorePhase:
@@ -89,17 +99,27 @@ def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
 
 
 def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan:
-    message = f"Restored {result.keys} keys."
+    message = f"Restored {result.keys} keys. The log of pod {pod_name(observed.restore)} lists them."
     if observed.restore.spec.mode == "Replace":
         message = (
             f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "
             f"lease. You can start their clients. {_describe_previous_keys(observed)}"
         )
-    if result.recreated:
-        message += " status.result.recreated lists the objects that another client created first."
+    if result.skipped:
+        message += " status.result.skipped lists the objects that conflict with ones created after the preview."
     if result.deleted:
         message += " status.result.deleted lists those that were deleted again at once. Check that their owners exist."
     return replace(_progress("Completed", message), result=result)
+
+
+def _check_still_confirmed(observed: Observation) -> KeyRestorePlan | None:
+    """This precedes every rule that waits, because a pod can be writing meanwhile."""
+    preview = observed.restore.status.preview
+    if preview is None or current_phase(observed) not in ("Snapshotting", "Restoring"):
+        return None
+    if observed.restore.spec.confirm == preview.id:
+        return None
+    return _fail(observed, RestoreReason.CANCELED, "The confirmation in spec.confirm was withdrawn.")
 
 
 def _check_same_data(observed: Observation) -> KeyRestorePlan | None:
@@ -165,8 +185,6 @@ def _wait_for_confirmation(observed: Observation) -> KeyRestorePlan | None:
     assert preview is not None
     if observed.restore.spec.confirm == preview.id:
         return None
-    if current_phase(observed) in ("Snapshotting", "Restoring"):
-        return _fail(observed, RestoreReason.CANCELED, "The confirmation in spec.confirm was withdrawn.")
     return _ask_for_confirmation(observed, preview)
 
 
@@ -177,6 +195,8 @@ def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> 
     message = sentences(
         f"The restore would create {creations} keys" + (f", and overwrite or delete {losses}." if losses else "."),
         "status.preview lists conflicts." if preview.conflicts else None,
+        *preview.warnings,
+        f"The log of pod {pod_name(observed.restore)} lists all keys.",
         "The value of spec.confirm is not that of this preview." if confirm not in (None, preview.id) else None,
         f"To write the keys, set spec.confirm to {preview.id} before {timestamp(expiry_of(observed.restore))}.",
     )
@@ -214,7 +234,11 @@ def _ensure_safety_snapshot(observed: Observation) -> KeyRestorePlan | None:
 
 
 def _write_keys(observed: Observation) -> KeyRestorePlan:
-    return _run_pod(observed, "Restoring", "Writing the keys.")
+    """The finalizer stops the pod of a deleted restore. The garbage collector can be slow, or told to orphan it."""
+    plan = _run_pod(observed, "Restoring", "Writing the keys.")
+    if not plan.steps:
+        return plan
+    return replace(plan, steps=(*update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: True}), *plan.steps))
 
 
 def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> KeyRestorePlan:
@@ -238,6 +262,7 @@ def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> Key
 
 _RULES: tuple[Callable[[Observation], KeyRestorePlan | None], ...] = (
     _report_outcome,
+    _check_still_confirmed,
     _check_same_data,
     _check_expiry,
     _check_cluster_active,

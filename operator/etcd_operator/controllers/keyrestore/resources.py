@@ -17,17 +17,17 @@ from etcd_operator.core.backup.store_access import (
     with_identity,
     with_revision,
 )
-from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun, StoreTask
 from etcd_operator.core.continuous.replay_pod import replay_stages
 from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.keyspace.container import keyspace_container
 from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
-from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.keyspace.transactions import TransactionLimits
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, proxy_selector, selector_labels
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods
+from etcd_operator.core.undelete.request import pod_name, selection_of
 
 SUBCOMMAND = "restore-keys"
 _DOWNLOAD_STAGE = Stage(STORE_CONTAINER, "Downloading the backup", "Downloading")
@@ -71,10 +71,6 @@ class KeyRestorePod(StoreTask):
         return [*etcd, *allow_dns(), *([] if self.store.volume else [allow_object_store(self.access)])]
 
 
-def pod_name(restore: EtcdKeyRestore) -> str:
-    return store_pod_name(restore, "keys")
-
-
 def expiry_of(restore: EtcdKeyRestore) -> datetime:
     """Return the time after which the writing must not start."""
     assert restore.metadata.creation_timestamp is not None
@@ -94,9 +90,8 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         cluster_id=restore.status.cluster_id or "",
         lineage=tuple(sorted(cluster_lineage(cluster.status))),
         sha256=source.sha256 or "",
-        selection=Selection(
-            prefix=spec.keys.prefix or "", namespaces=spec.keys.namespaces or (), resources=spec.keys.resources or ()
-        ),
+        selection=selection_of(restore),
+        is_before_deletion=restore.status.deleted_at is not None,
         replaces=spec.mode == "Replace",
         known_prefixes=tuple(owner.prefix for owner in cluster.status.key_prefixes or ())
         if spec.mode == "Replace"

@@ -23,7 +23,8 @@ class Observation:
         search: The search for the latest backup or the replay, until the status has recorded its result.
         run: The pod that previews or writes, in the phases that have one.
         damage_marks: The step for the source EtcdBackup, if that pod found its data damaged or missing.
-        unneeded_pods: The pods of earlier phases.
+        finished_search: The pod of `search`, after its result is recorded.
+        pod: The pod of `run`, in any phase.
         snapshot: The safety snapshot.
         schedule_recipients: The public keys that an EtcdBackupSchedule of the cluster encrypts for.
     """
@@ -35,10 +36,16 @@ class Observation:
     search: StoreRun | None = None
     run: StoreRun | None = None
     damage_marks: tuple[SetStatus, ...] = ()
-    unneeded_pods: tuple[Pod, ...] = ()
+    finished_search: Pod | None = None
+    pod: Pod | None = None
     identity: IdentitySecret | None = None
     snapshot: EtcdBackup | None = None
     schedule_recipients: tuple[str, ...] = ()
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the restore is finished or deleted, so that only its cleanup remains."""
+        return self.restore.is_finished or self.restore.metadata.deletion_timestamp is not None
 
     @property
     def current_cluster_id(self) -> str | None:

@@ -1,11 +1,16 @@
 """Computes the status of an EtcdKeyRestore from one observation and its plan."""
 
+from contextlib import suppress
+from datetime import datetime
+
 from etcd_operator.api.base import Condition
 from etcd_operator.api.key_restore import EtcdKeyRestoreStatus
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation
 from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.kube.conditions import ConditionState, conditions
+from etcd_operator.core.kube.timestamps import parse_timestamp
 
 
 def build_status(observed: Observation, plan: KeyRestorePlan) -> EtcdKeyRestoreStatus:
@@ -19,11 +24,19 @@ def build_status(observed: Observation, plan: KeyRestorePlan) -> EtcdKeyRestoreS
         message=plan.problem.message,
         cluster_id=observed.requested_cluster_id,
         source=observed.source if isinstance(observed.source, RestoreSource) else previous.source,
+        deleted_at=previous.deleted_at or _found_deletion(observed),
         preview=plan.preview or previous.preview,
         safety_snapshot=snapshot.metadata.name if snapshot and has_snapshot else previous.safety_snapshot,
         result=plan.result,
         conditions=_conditions(observed, plan),
     )
+
+
+def _found_deletion(observed: Observation) -> datetime | None:
+    selected = observed.search.result if observed.search else None
+    with suppress(KeyError, TypeError, ValueError):
+        return parse_timestamp(selected.result["deleted_at"]) if isinstance(selected, Succeeded) else None
+    return None
 
 
 def _conditions(observed: Observation, plan: KeyRestorePlan) -> tuple[Condition, ...]:

@@ -84,6 +84,14 @@ class Catalog:
         """Return the names of the schedules that have backups of the EtcdCluster "NAMESPACE/NAME"."""
         return {parse_schedule_name(item.name) for item in self.manifests if item.cluster_key == cluster} - {""}
 
+    def of_timeline(self, timeline: str) -> Self:
+        """Return the readable backups and the segments of one timeline."""
+        backups = (item for item in self.backups if item.manifest and timeline_of_backup(item.manifest) == timeline)
+        recordings = {
+            name: replace(item, spans=tuple(item.of_timeline(timeline))) for name, item in self.recordings.items()
+        }
+        return replace(self, backups=tuple(backups), recordings=recordings)
+
     def of_schedule(self, schedule: str, cluster: str) -> Self:
         """Return the part that concerns a schedule of the EtcdCluster "NAMESPACE/NAME".
 

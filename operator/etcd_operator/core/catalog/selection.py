@@ -20,6 +20,7 @@ from etcd_operator.core.continuous.windows import Base, Target, can_reach, descr
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import sentences
+from etcd_operator.core.undelete.deletions import DeletionQuery
 
 #: A termination message has room for this many candidates.
 MAX_CANDIDATES = 3
@@ -38,6 +39,7 @@ class Query:
         schedule: The schedule whose part of the store is searched, or "" for the whole store.
         name: The backup to restore, or to start from if there is a target.
         command: The start of the command that restores a candidate. If it is "", messages name the fields to set.
+        deletion: If the recording has this deletion, the agent asks for the revision before it instead of the latest.
     """
 
     cluster: KnownCluster = field(default_factory=KnownCluster)
@@ -45,6 +47,7 @@ class Query:
     name: str = ""
     target: Target = field(default_factory=Target)
     command: str = ""
+    deletion: DeletionQuery | None = None
 
     def part_of(self, catalog: Catalog) -> Catalog:
         return catalog.of_schedule(self.schedule, self.cluster.key) if self.schedule else catalog
@@ -121,10 +124,15 @@ def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
 
 def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: datetime) -> bool:
     """Whether the refused target time has passed, and may be in a segment that the recorder has not stored yet."""
-    spans = query.part_of(catalog).recording.spans
-    time, end = query.target.time, from_milliseconds(max((span.until_ms for span in spans), default=0))
-    is_recent = time is not None and end.replace(microsecond=0) < time <= now < end + NEXT_SEGMENT_TIMEOUT
+    time = query.target.time
+    is_recent = time is not None and time <= now and is_in_next_segment(time, query.part_of(catalog), now)
     return is_recent and refusal.code == ErrorCode.TARGET_NOT_RECOVERABLE
+
+
+def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
+    """Whether the time follows the last segment, and another one is due."""
+    end = from_milliseconds(max((span.until_ms for span in catalog.recording.spans), default=0))
+    return end.replace(microsecond=0) < time and now < end + NEXT_SEGMENT_TIMEOUT
 
 
 def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate]:

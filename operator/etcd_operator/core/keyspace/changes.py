@@ -1,29 +1,19 @@
 """Compares the selected keys of a backup with a running etcd, and decides what to write.
 
-The preview and every later attempt to write run the same comparison. A key that was created after the preview counts
-as missing. An interrupted restore therefore gets the same changes again, and the guard of each write skips what exists.
+The preview and every later attempt to write run the same comparison. The guard of each write skips what exists, so an
+interrupted restore can continue. This module plans for plain keys and whole tenants, and `core.undelete` for objects.
 """
 
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
 from etcd_operator.core.etcd.model import KeyValue
-from etcd_operator.core.keyspace.layout import (
-    CRDS,
-    DIRECTORIES,
-    NAMESPACES,
-    SERVICES,
-    SYSTEM_NAMESPACE_KEY,
-    KeyLayout,
-    name_of,
-    printable,
-)
-from etcd_operator.core.keyspace.objects import ObjectMetadata, read_metadata, read_service_addresses
+from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, name_of, printable
+from etcd_operator.core.keyspace.objects import StoredObject, read_encryption_key, read_object
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import list_names
 
 Action = Literal["create", "overwrite", "delete"]
@@ -36,8 +26,8 @@ class KeyFacts:
     """A key without its value, so that the memory does not grow with the size of the values.
 
     Attributes:
-        metadata: None unless the key has a readable Kubernetes object.
-        addresses: What a Service has allocated. None for an unreadable Service.
+        stored: None unless the key has a readable Kubernetes object.
+        encryption_key: See `read_encryption_key`.
     """
 
     size_bytes: int
@@ -45,44 +35,48 @@ class KeyFacts:
     has_lease: bool
     create_revision: int
     mod_revision: int
-    metadata: ObjectMetadata | None
-    addresses: frozenset[str] | None
+    stored: StoredObject | None
+    encryption_key: str
 
     @classmethod
     def of(cls, pair: KeyValue, layout: KeyLayout) -> Self:
         location = layout.locate(pair.key)
-        is_service = location is not None and location.resource == SERVICES
         return cls(
             size_bytes=len(pair.key) + len(pair.value),
             digest=hashlib.sha256(pair.value).digest(),
             has_lease=bool(pair.lease),
             create_revision=pair.create_revision,
             mod_revision=pair.mod_revision,
-            metadata=read_metadata(pair.value) if location else None,
-            addresses=read_service_addresses(pair.value) if is_service else _NO_ADDRESSES,
+            stored=read_object(pair.value, location.resource) if location else None,
+            encryption_key=read_encryption_key(pair.value),
         )
 
     @property
     def is_terminating(self) -> bool:
-        return self.metadata is not None and self.metadata.deleted_at is not None
+        return self.stored is not None and self.stored.deleted_at is not None
 
     def has_other_uid(self, other: "KeyFacts") -> bool:
         """Return whether both keys are known to hold different objects."""
-        return bool(self.metadata and other.metadata and self.metadata.uid != other.metadata.uid)
+        return bool(self.stored and other.stored and self.stored.uid != other.stored.uid)
 
-
-_NO_ADDRESSES = frozenset[str]()
+    def is_copy_of(self, other: "KeyFacts") -> bool:
+        """Return whether both keys are known to hold the same object or value."""
+        return self.stored.uid == other.stored.uid if self.stored and other.stored else self.digest == other.digest
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Change:
-    """One write. `mod_revision` is its guard, and `metadata` is that of the object to create."""
+    """One write. `mod_revision` is its guard, and `stored` is the object to create."""
 
     key: bytes
     action: Action
     size_bytes: int
     mod_revision: int = 0
-    metadata: ObjectMetadata | None = None
+    stored: StoredObject | None = None
+
+    @classmethod
+    def creation(cls, key: bytes, facts: KeyFacts) -> Self:
+        return cls(key=key, action="create", size_bytes=facts.size_bytes, stored=facts.stored)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -92,7 +86,7 @@ class Comparison:
     Attributes:
         backup: All keys of the backup.
         selected: The selected ones.
-        live: The keys of the running etcd in `selection.ranges_to_compare`.
+        live: The keys of the running etcd that are selected, or can conflict with selected ones.
         preview_revision: The revision of the running etcd at the preview.
     """
 
@@ -101,6 +95,7 @@ class Comparison:
     selected: Mapping[bytes, KeyFacts]
     live: Mapping[bytes, KeyFacts]
     preview_revision: int
+    _further_facts: dict[bytes, KeyFacts] = field(default_factory=dict)
 
     def describe(self, key: bytes) -> str:
         """Name a key as kubectl would, such as "pods shop/web"."""
@@ -114,21 +109,44 @@ class Comparison:
         location = self.layout.locate(key)
         return location.resource if location else OTHER_KEYS
 
-    def containers_of(self, key: bytes) -> Iterator[bytes]:
-        """Yield the keys of an object's Namespace and CRD, if the backup has them. An aggregated API has no CRD."""
-        if location := self.layout.locate(key):
-            for resource, name in ((NAMESPACES, location.namespace), (CRDS, location.resource)):
-                if (container := location.prefix + DIRECTORIES[resource] + name.encode()) in self.backup:
-                    yield container
+    def facts_in_backup(self, key: bytes) -> KeyFacts | None:
+        """Return any key of the backup. It is parsed once, because many objects can share a large owner or CRD."""
+        if key not in self.selected and key not in self._further_facts and key in self.backup:
+            self._further_facts[key] = KeyFacts.of(self.backup[key], self.layout)
+        return self.selected.get(key) or self._further_facts.get(key)
+
+    def without_later_keys(self) -> Self:
+        """Omit the live keys that were created after the preview."""
+        earlier = {key: live for key, live in self.live.items() if live.create_revision <= self.preview_revision}
+        return replace(self, live=earlier)
+
+    def without_restored_keys(self) -> Self:
+        """Omit the live keys that this restore has created, unless they are being deleted again."""
+
+        def is_restored(key: bytes, live: KeyFacts) -> bool:
+            is_new = live.create_revision > self.preview_revision and not live.is_terminating
+            return is_new and key in self.selected and live.is_copy_of(self.selected[key])
+
+        return replace(self, live={key: live for key, live in self.live.items() if not is_restored(key, live)})
 
 
 @dataclass(kw_only=True)
 class Changes:
-    """What to write. `conflicts` has a sentence for each object that does not return as it was."""
+    """What to write.
+
+    Attributes:
+        obstacles: Why some of the skipped objects do not return.
+        conflicts: Sentences about what a Replace leaves unequal to the backup.
+        warnings: Sentences about what the preview cannot know.
+        refusal: Why the writes are only shown, or "" if they can be confirmed.
+    """
 
     writes: list[Change] = field(default_factory=list)
     skipped: list[bytes] = field(default_factory=list)
+    obstacles: dict[bytes, str] = field(default_factory=dict)
     conflicts: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    refusal: str = ""
 
     def count_by_resource(self, comparison: Comparison) -> dict[str, Counter[str]]:
         """Return the number of each action, and of "skip"."""
@@ -141,107 +159,19 @@ class Changes:
 
 
 def plan_missing(comparison: Comparison) -> Changes:
-    """Plan to create the keys that did not exist at the preview. Raises `RefusedError`."""
-    _check_same_kubernetes_cluster(comparison)
-    _check_no_deletion_in_progress(comparison)
-    existing = {key for key, live in comparison.live.items() if live.create_revision <= comparison.preview_revision}
-    missing = {key: facts for key, facts in comparison.selected.items() if key not in existing and not facts.has_lease}
-    obstacles = _find_obstacles(comparison, missing)
-    wanted = {key: facts for key, facts in missing.items() if key not in obstacles}
-    _check_none_terminating(comparison, wanted)
-    conflicts = _describe_obstacles(comparison, obstacles)
-    for key, facts in comparison.selected.items():
-        if key in wanted and facts.addresses is None:
-            conflicts.append(f"The address of {comparison.describe(key)} is encrypted. Check that it is not in use.")
-    for key, facts in comparison.selected.items():
-        if key in existing and facts.has_other_uid(comparison.live[key]):
-            conflicts.append(f"Skipped {comparison.describe(key)}: it was created again, with another UID.")
-    return Changes(
-        writes=[
-            Change(key=key, action="create", size_bytes=facts.size_bytes, metadata=facts.metadata)
-            for key, facts in wanted.items()
-        ],
-        skipped=[key for key in comparison.selected if key not in wanted],
-        conflicts=conflicts,
-    )
-
-
-def _check_same_kubernetes_cluster(comparison: Comparison) -> None:
-    """One etcd cluster can serve another Kubernetes cluster under the same prefix after its keys were deleted."""
-    for prefix in comparison.layout.prefixes:
-        key = prefix + SYSTEM_NAMESPACE_KEY
-        live = comparison.live.get(key)
-        if (
-            live
-            and key in comparison.backup
-            and live.has_other_uid(KeyFacts.of(comparison.backup[key], comparison.layout))
-        ):
-            raise RefusedError(
-                f"The keys under {printable(prefix)} in the backup are from another Kubernetes cluster: the namespace "
-                "kube-system has another UID. Choose a later backup, or use the mode Replace for the whole prefix."
-            )
-
-
-def _check_no_deletion_in_progress(comparison: Comparison) -> None:
-    """The controllers that finalize a Namespace or a CRD would delete the restored objects again."""
-    containers = {container for key in comparison.selected for container in comparison.containers_of(key)}
-    containers |= {key for key in comparison.selected if comparison.resource_of(key) in (NAMESPACES, CRDS)}
-    for key in sorted(containers):
-        if key in comparison.live and comparison.live[key].is_terminating:
-            raise RefusedError(
-                f"The object {comparison.describe(key)} is still being deleted, which would delete the restored "
-                "objects too. Wait until it is gone, and try again."
-            )
-
-
-def _check_none_terminating(comparison: Comparison, wanted: Mapping[bytes, KeyFacts]) -> None:
-    """A namespace is deleted over many revisions. A backup from that period lacks some of its objects."""
-    times = [
-        (facts.metadata.deleted_at, key)
-        for key, facts in wanted.items()
-        if facts.metadata and facts.metadata.deleted_at
-    ]
-    if times:
-        time, key = min(times)
+    """Plan to create the missing keys of a plain prefix. Raises `RefusedError` if an API server uses one of them."""
+    if location := next(filter(None, map(comparison.layout.locate, comparison.selected)), None):
         raise RefusedError(
-            f"In the backup, {len(times)} of the missing objects were already being deleted. The first deletion was "
-            f"that of {comparison.describe(key)} at {timestamp(time)}. Choose a backup or a time from before that."
+            f"The keys under {printable(location.prefix)} are Kubernetes objects, on which controllers would act. Name "
+            "the deleted objects instead, such as namespace/shop."
         )
-
-
-def _find_obstacles(comparison: Comparison, missing: Mapping[bytes, KeyFacts]) -> dict[bytes, str]:
-    """Return why each of some missing keys must stay missing."""
-    # The API server lets two Services keep the same address, and only reports that in an event.
-    users: defaultdict[tuple[bytes, str], list[bytes]] = defaultdict(list)
-    for key, live in comparison.live.items():
-        for allocation in _allocations(comparison, key, live):
-            users[allocation].append(key)
-    obstacles = {}
-    for key, facts in missing.items():
-        for container in comparison.containers_of(key):
-            if container not in comparison.live and container not in missing:
-                obstacles[key] = f"{comparison.describe(container)} does not exist. Select it too."
-        for prefix, address in _allocations(comparison, key, facts):
-            for other in users[prefix, address]:
-                if other != key:
-                    obstacles[key] = (
-                        f"{comparison.describe(other)} has taken its {address}. Create it from its manifest."
-                    )
-    return obstacles
-
-
-def _describe_obstacles(comparison: Comparison, obstacles: Mapping[bytes, str]) -> list[str]:
-    """Return one sentence for each obstacle, so that a missing namespace does not hide the other conflicts."""
-    names: defaultdict[str, list[str]] = defaultdict(list)
-    for key, obstacle in obstacles.items():
-        names[obstacle].append(comparison.describe(key))
-    ordered = sorted(names.items(), key=lambda item: len(item[1]))
-    return [f"Skipped {list_names(skipped, limit=1)}: {obstacle}" for obstacle, skipped in ordered]
-
-
-def _allocations(comparison: Comparison, key: bytes, facts: KeyFacts) -> Sequence[tuple[bytes, str]]:
-    location = comparison.layout.locate(key)
-    return [(location.prefix, printable(item.encode())) for item in sorted(facts.addresses or ())] if location else []
+    changes = Changes()
+    for key, facts in comparison.selected.items():
+        if key in comparison.live or facts.has_lease:
+            changes.skipped.append(key)
+        else:
+            changes.writes.append(Change.creation(key, facts))
+    return changes
 
 
 def plan_replace(comparison: Comparison, selection: Selection) -> Changes:

@@ -15,12 +15,8 @@ SYSTEM_NAMESPACE_KEY: Final = b"namespaces/kube-system"
 NAMESPACES: Final = "namespaces"
 SERVICES: Final = "services"
 CRDS: Final = "customresourcedefinitions.apiextensions.k8s.io"
-#: The keys of each of these resources start with the API server's prefix and this text.
-DIRECTORIES: Final = {
-    NAMESPACES: b"namespaces/",
-    SERVICES: b"services/specs/",
-    CRDS: b"apiextensions.k8s.io/customresourcedefinitions/",
-}
+CLAIMS: Final = "persistentvolumeclaims"
+VOLUMES: Final = "persistentvolumes"
 #: The resources whose keys do not have their name (SpecialDefaultResourcePrefixes in k8s.io/kubernetes,
 #: pkg/kubeapiserver/default_storage_factory_builder.go).
 _RESOURCE_BY_PATH: Final = {
@@ -30,7 +26,11 @@ _RESOURCE_BY_PATH: Final = {
     "services/endpoints": "endpoints",
     "services/specs": SERVICES,
 }
+_PATH_BY_RESOURCE: Final = {resource: path for path, resource in _RESOURCE_BY_PATH.items()}
 _MAX_PRINTED_CHARS: Final = 200
+
+#: The first key, and the first one that is not included.
+KeyRange = tuple[bytes, bytes]
 
 
 class Location(NamedTuple):
@@ -44,7 +44,23 @@ class Location(NamedTuple):
 
     prefix: bytes
     resource: str
-    namespace: str
+    namespace: str = ""
+
+    @property
+    def directory(self) -> bytes:
+        """The start of the keys at this location. Without a namespace, that of all objects of the resource."""
+        plural, _, group = self.resource.partition(".")
+        path = f"{group}/{plural}" if group else _PATH_BY_RESOURCE.get(plural, plural)
+        return self.prefix + (f"{path}/{self.namespace}/" if self.namespace else f"{path}/").encode()
+
+    def key(self, name: str) -> bytes:
+        return self.directory + name.encode()
+
+    @property
+    def containers(self) -> list[bytes]:
+        """The keys that the Namespace and the CRD of an object at this location would have."""
+        namespaces = [Location(self.prefix, NAMESPACES).key(self.namespace)] if self.namespace else []
+        return [*namespaces, Location(self.prefix, CRDS).key(self.resource)] if "." in self.resource else namespaces
 
 
 class KeyLayout:
@@ -91,11 +107,12 @@ def _parse_path(prefix: bytes, segments: list[str]) -> Location:
     return Location(prefix, resource, rest[0] if rest else "")
 
 
-def is_resource(stored: str, requested: str) -> bool:
-    """Return whether a name such as `deployments.apps` stands for the `resource` of a `Location`."""
-    plural, _, group = requested.partition(".")
-    is_built_in = "." not in group or group.endswith(".k8s.io")
-    return stored == requested or (is_built_in and stored == plural)
+def range_of_key(key: bytes) -> KeyRange:
+    return key, key + b"\0"
+
+
+def range_of_directory(directory: bytes) -> KeyRange:
+    return directory, directory[:-1] + b"0"  # That character follows the slash.
 
 
 def directory_of(key: bytes) -> bytes:

@@ -1,79 +1,243 @@
-"""Reads a few fields of the Kubernetes objects that an API server has stored, without tables of their types.
+"""Reads a few fields of the Kubernetes objects that an API server has stored.
 
-A custom resource is JSON. A built-in object is a protobuf envelope (runtime.Unknown in k8s.io/apimachinery), and has
-its metadata in field 1. The other field numbers are from the files generated.proto of meta/v1 and core/v1. A value that
-is encrypted at rest, or has another format, is unreadable.
+A custom resource is JSON. A built-in object is JSON or a protobuf envelope (runtime.Unknown in k8s.io/apimachinery).
+The field numbers are from the files generated.proto of k8s.io/api. A value that is encrypted at rest, or has another
+format, is unreadable.
 """
 
 import json
-from dataclasses import dataclass
+import posixpath
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
-from etcd_operator.core.protobuf import DamagedError, decode_fields, decode_repeated
+from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, SERVICES, VOLUMES, printable
+from etcd_operator.core.protobuf import DamagedError, decode_repeated
 
 _PROTOBUF_MAGIC: Final = b"k8s\0"
+_ENCRYPTION_MAGIC: Final = b"k8s:enc:"
 #: Any client can write a value that only looks like an object.
 _PARSE_ERRORS: Final = (DamagedError, ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError)
+#: The number of `spec.selector` in the resources that have a LabelSelector there.
+_SELECTOR_FIELDS: Final = {"daemonsets": 1, "deployments": 2, "jobs": 4, "replicasets": 2, "statefulsets": 2}
+#: For each kind of PersistentVolume, its field in the spec, and the field in it that names the disk.
+_DISK_FIELDS: Final = (
+    (("gcePersistentDisk", 1), ("pdName", 1)),
+    (("awsElasticBlockStore", 2), ("volumeID", 1)),
+    (("hostPath", 3), ("path", 1)),
+    (("nfs", 5), ("path", 2)),
+    (("iscsi", 7), ("iqn", 2)),
+    (("cinder", 8), ("volumeID", 1)),
+    (("azureFile", 13), ("shareName", 2)),
+    (("vsphereVolume", 14), ("volumePath", 1)),
+    (("azureDisk", 16), ("diskURI", 2)),
+    (("portworxVolume", 18), ("volumeID", 1)),
+    (("local", 20), ("path", 1)),
+    (("csi", 22), ("volumeHandle", 2)),
+)
+
+Labels = frozenset[tuple[str, str]]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ObjectMetadata:
-    """`deleted_at` is when the deletion was requested. For a pod, that is before its `deletionTimestamp`."""
+class Volume:
+    """The spec of a PersistentVolume.
+
+    Attributes:
+        disk: The path or the ID of its disk, or "" for an unknown kind of volume.
+        hosts: The host names in its node affinity.
+        claim: "NAMESPACE/NAME" of its claim, or "".
+        is_retained: Kubernetes keeps the disk when the claim is gone.
+    """
+
+    disk: str
+    hosts: frozenset[str]
+    claim: str
+    claim_uid: str
+    is_retained: bool
+
+    def may_share_disk(self, other: "Volume") -> bool:
+        """A CSI driver can put a zone or a project before the ID that another kind of volume has for the disk."""
+        if self.hosts and other.hosts and self.hosts.isdisjoint(other.hosts):
+            return False
+        shorter, longer = sorted((self.disk, other.disk), key=len)
+        return longer == shorter or longer.endswith(f"/{shorter}")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Definition:
+    """What a CRD says about its objects. Kubernetes refuses to remove one of the `stored_versions`."""
+
+    kind: str
+    scope: str
+    stored_versions: frozenset[str]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StoredObject:
+    """The fields that decide whether an object may return. Those after `deleted_at` exist only in some resources.
+
+    Attributes:
+        version: The version in its `apiVersion`.
+        controller_uid: The owner that manages it, or "".
+        deleted_at: When the deletion was requested. For a pod, that is before its `deletionTimestamp`.
+        selector: The labels that a workload or a Service requires. Further expressions are ignored.
+        is_idle: A pod or a Job has finished, or a CronJob is suspended.
+        addresses: What a Service has allocated, such as "address 10.0.0.5" and "node port 30080".
+        volume_name: The PersistentVolume of a claim, or "".
+    """
 
     uid: str
-    owner_uids: tuple[str, ...] = ()
-    deleted_at: datetime | None = None
+    version: str
+    owner_uids: tuple[str, ...]
+    controller_uid: str
+    deleted_at: datetime | None
+    labels: Labels = frozenset()
+    selector: Labels = frozenset()
+    is_idle: bool = False
+    addresses: frozenset[str] = frozenset()
+    volume_name: str = ""
+    volume: Volume | None = None
+    definition: Definition | None = None
 
 
-def read_metadata(value: bytes) -> ObjectMetadata | None:
-    """Return the metadata of a stored object, or None if it is unreadable."""
-    try:
-        return _protobuf_metadata(value) if value.startswith(_PROTOBUF_MAGIC) else _json_metadata(value)
-    except _PARSE_ERRORS:
-        return None
+@dataclass(frozen=True, slots=True)
+class _Message:
+    """Part of an object in either encoding. Each method takes the JSON name and the protobuf number of a field."""
+
+    content: bytes | dict[str, Any]
+
+    def _values(self, name: str, number: int) -> list[Any]:
+        if isinstance(self.content, bytes):
+            return decode_repeated(self.content, number)
+        value = self.content.get(name) or []
+        return value if isinstance(value, list) else [value]
+
+    def children(self, name: str, number: int) -> list["_Message"]:
+        return list(map(_Message, self._values(name, number)))
+
+    def child(self, name: str, number: int) -> "_Message":
+        return next(iter(self.children(name, number)), _Message({}))
+
+    def inlined(self, number: int) -> "_Message":
+        return self.child("", number) if isinstance(self.content, bytes) else self
+
+    def texts(self, name: str, number: int) -> list[str]:
+        return [value.decode() if isinstance(value, bytes) else str(value) for value in self._values(name, number)]
+
+    def text(self, name: str, number: int) -> str:
+        return next(iter(self.texts(name, number)), "")
+
+    def integer(self, name: str, number: int) -> int:
+        return int(next(iter(self._values(name, number)), 0))
+
+    def labels(self, name: str, number: int) -> Labels:
+        if isinstance(self.content, bytes):
+            return frozenset((entry.text("", 1), entry.text("", 2)) for entry in self.children(name, number))
+        return frozenset((self.content.get(name) or {}).items())
+
+    def time(self, name: str, number: int) -> datetime | None:
+        if isinstance(self.content, bytes):
+            seconds = self.child(name, number).integer("", 1)
+            return datetime.fromtimestamp(seconds, UTC) if seconds else None
+        text = self.text(name, number)
+        return datetime.fromisoformat(text).astimezone(UTC) if text else None
 
 
-def _json_metadata(value: bytes) -> ObjectMetadata:
-    metadata = json.loads(value)["metadata"]
-    deleted_at = None
-    if deadline := metadata.get("deletionTimestamp"):
-        grace_period = timedelta(seconds=metadata.get("deletionGracePeriodSeconds") or 0)
-        deleted_at = datetime.fromisoformat(deadline).astimezone(UTC) - grace_period
-    owner_uids = tuple(str(owner["uid"]) for owner in metadata.get("ownerReferences") or ())
-    return ObjectMetadata(uid=str(metadata["uid"]), owner_uids=owner_uids, deleted_at=deleted_at)
+def read_encryption_key(value: bytes) -> str:
+    """Return the provider and the key of an encrypted value, such as "aescbc:v1:key1", or "" for any other value."""
+    if not value.startswith(_ENCRYPTION_MAGIC):
+        return ""
+    return printable(b":".join(value[len(_ENCRYPTION_MAGIC) : 512].split(b":")[:3]))
 
 
-def _protobuf_metadata(value: bytes) -> ObjectMetadata:
-    encoded = _object_fields(value)[1]
-    fields = decode_fields(encoded)
-    deleted_at = None
-    if deadline := fields.get(9):
-        deleted_at = datetime.fromtimestamp(decode_fields(deadline)[1] - fields.get(10, 0), UTC)
-    owner_uids = tuple(decode_fields(owner)[4].decode() for owner in decode_repeated(encoded, 13))
-    return ObjectMetadata(uid=fields[5].decode(), owner_uids=owner_uids, deleted_at=deleted_at)
-
-
-def _object_fields(value: bytes) -> dict[int, bytes]:
-    return decode_fields(decode_fields(value[len(_PROTOBUF_MAGIC) :])[2])
-
-
-def read_service_addresses(value: bytes) -> frozenset[str] | None:
-    """Return what a stored Service has allocated, such as "address 10.0.0.5" and "node port 30080".
-
-    The result is None if the Service is unreadable.
-    """
+def read_object(value: bytes, resource: str = "") -> StoredObject | None:
+    """Return a stored object, or None if it is unreadable. Without `resource`, only its metadata is read."""
     try:
         if value.startswith(_PROTOBUF_MAGIC):
-            encoded = _object_fields(value)[2]
-            ips = [ip.decode() for number in (3, 18) for ip in decode_repeated(encoded, number)]
-            ports = [decode_fields(port).get(5) for port in decode_repeated(encoded, 1)]
-            ports.append(decode_fields(encoded).get(12))
+            envelope = _Message(value[len(_PROTOBUF_MAGIC) :])
         else:
-            spec = json.loads(value)["spec"]
-            ips = [spec.get("clusterIP"), *(spec.get("clusterIPs") or ())]
-            ports = [*(port.get("nodePort") for port in spec.get("ports") or ()), spec.get("healthCheckNodePort")]
-        addresses = {f"address {ip}" for ip in ips if ip and ip != "None"}
-        return frozenset(addresses | {f"node port {port}" for port in ports if port})
+            envelope = _Message(json.loads(value))
+        body = envelope.inlined(2)
+        stored = _read_metadata(body.child("metadata", 1), envelope.inlined(1).text("apiVersion", 1))
+        return _with_details(stored, body, resource) if stored.uid else None
     except _PARSE_ERRORS:
         return None
+
+
+def _read_metadata(metadata: _Message, api_version: str) -> StoredObject:
+    owners = metadata.children("ownerReferences", 13)
+    deleted_at = metadata.time("deletionTimestamp", 9)
+    if deleted_at:
+        deleted_at -= timedelta(seconds=metadata.integer("deletionGracePeriodSeconds", 10))
+    return StoredObject(
+        uid=metadata.text("uid", 5),
+        version=printable(api_version.rpartition("/")[2].encode()),
+        owner_uids=tuple(owner.text("uid", 4) for owner in owners),
+        controller_uid=next((owner.text("uid", 4) for owner in owners if owner.integer("controller", 6)), ""),
+        deleted_at=deleted_at,
+    )
+
+
+def _with_details(stored: StoredObject, body: _Message, resource: str) -> StoredObject:
+    spec, status = body.child("spec", 2), body.child("status", 3)
+    if resource in _SELECTOR_FIELDS:
+        stored = replace(stored, selector=spec.child("selector", _SELECTOR_FIELDS[resource]).labels("matchLabels", 1))
+    if resource in ("replicationcontrollers", SERVICES):
+        stored = replace(stored, selector=spec.labels("selector", 2))
+    if resource in ("pods", "replicasets") and not stored.controller_uid:
+        stored = replace(stored, labels=body.child("metadata", 1).labels("labels", 11))
+    if resource == SERVICES:
+        return replace(stored, addresses=_read_addresses(spec))
+    if resource == CLAIMS:
+        return replace(stored, volume_name=spec.text("volumeName", 3))
+    if resource == VOLUMES:
+        return replace(stored, volume=_read_volume(spec))
+    if resource == CRDS:
+        return replace(stored, definition=_read_definition(spec, status))
+    return replace(stored, is_idle=True) if _is_idle(resource, spec, status) else stored
+
+
+def _is_idle(resource: str, spec: _Message, status: _Message) -> bool:
+    if resource == "pods":
+        return status.text("phase", 1) in ("Succeeded", "Failed")
+    if resource == "jobs":
+        conditions = {(item.text("type", 1), item.text("status", 2)) for item in status.children("conditions", 1)}
+        return not conditions.isdisjoint({("Complete", "True"), ("Failed", "True")})
+    return resource == "cronjobs" and bool(spec.integer("suspend", 4))
+
+
+def _read_addresses(spec: _Message) -> frozenset[str]:
+    ips = {spec.text("clusterIP", 3), *spec.texts("clusterIPs", 18)} - {"", "None"}
+    ports = {port.integer("nodePort", 5) for port in spec.children("ports", 1)}
+    ports.add(spec.integer("healthCheckNodePort", 12))
+    addresses = {f"address {printable(ip.encode())}" for ip in ips}
+    return frozenset(addresses | {f"node port {port}" for port in ports if port})
+
+
+def _read_volume(spec: _Message) -> Volume:
+    sources, claim = spec.inlined(2), spec.child("claimRef", 4)
+    disks = filter(None, (sources.child(*source).text(*field) for source, field in _DISK_FIELDS))
+    terms = spec.child("nodeAffinity", 9).child("required", 1).children("nodeSelectorTerms", 1)
+    hosts = (
+        host
+        for term in terms
+        for expression in term.children("matchExpressions", 1)
+        if (expression.text("key", 1), expression.text("operator", 2)) == ("kubernetes.io/hostname", "In")
+        for host in expression.texts("values", 3)
+    )
+    return Volume(
+        disk=next(map(posixpath.normpath, disks), ""),
+        hosts=frozenset(hosts),
+        claim=f"{claim.text('namespace', 2)}/{claim.text('name', 3)}" if claim.content else "",
+        claim_uid=claim.text("uid", 4),
+        is_retained=spec.text("persistentVolumeReclaimPolicy", 5) == "Retain",
+    )
+
+
+def _read_definition(spec: _Message, status: _Message) -> Definition:
+    return Definition(
+        kind=spec.child("names", 3).text("kind", 4),
+        scope=spec.text("scope", 4),
+        stored_versions=frozenset(status.texts("storedVersions", 3)),
+    )

@@ -30,6 +30,7 @@ class KeyRestoreTask:
         certificate: Directory with the client certificate, or "" without TLS.
         lineage: The etcd cluster IDs that the cluster's data descends from.
         sha256: The expected digest of the snapshot, or "" if it is unknown.
+        is_before_deletion: The backup is the moment before the deletion of the named objects began.
         known_prefixes: The key prefixes that the cluster has recorded for API servers.
         confirmed: None for a preview.
     """
@@ -41,6 +42,7 @@ class KeyRestoreTask:
     lineage: tuple[str, ...]
     sha256: str = ""
     selection: Selection
+    is_before_deletion: bool = False
     replaces: bool = False
     known_prefixes: tuple[str, ...] = ()
     quota_bytes: int

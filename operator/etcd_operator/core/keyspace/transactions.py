@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from graphlib import CycleError, TopologicalSorter
 
 from etcd_operator.core.keyspace.changes import Change
-from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, printable
+from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, NAMESPACES, printable
 from etcd_operator.core.keyspace.selection import RefusedError
 
-#: A controller creates a ServiceAccount as soon as a Namespace exists.
-_FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts")
+#: A controller creates a ServiceAccount as soon as a Namespace exists, and an empty claim for a StatefulSet.
+_FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts", CLAIMS)
 #: The order of unreadable objects. Those of other resources come before these, because they can own them.
-_USUAL_DEPENDENTS = ("replicasets", "jobs", "secrets", "configmaps", "pods")
+_USUAL_DEPENDENTS = ("replicasets", "jobs", "secrets", "configmaps")
 #: The protobuf framing of one nested transaction, and of the request with its Raft header.
 _WRITE_OVERHEAD_BYTES, _REQUEST_OVERHEAD_BYTES = 48, 512
 
@@ -57,7 +57,7 @@ def _rank(family: Sequence[Change], resource_of: Callable[[bytes], str]) -> tupl
     resources = {resource_of(change.key) for change in family}
     if first := resources.intersection(_FIRST_RESOURCES):
         return 0, min(map(_FIRST_RESOURCES.index, first))
-    if family[0].metadata is None:
+    if family[0].stored is None:
         (resource,) = resources
         return 3, _USUAL_DEPENDENTS.index(resource) if resource in _USUAL_DEPENDENTS else -1
     # A custom resource is late, so that its controller has little time to generate a Secret that is still to come.
@@ -68,12 +68,12 @@ def _rank(family: Sequence[Change], resource_of: Callable[[bytes], str]) -> tupl
 
 def _families(changes: Sequence[Change]) -> Iterator[list[Change]]:
     """Yield the groups of objects that owner references connect, each with its owners first."""
-    by_uid = {change.metadata.uid: change.key for change in changes if change.metadata}
+    by_uid = {change.stored.uid: change.key for change in changes if change.stored}
     by_key = {change.key: change for change in changes}
     owners: dict[bytes, list[bytes]] = {}
     relatives: defaultdict[bytes, list[bytes]] = defaultdict(list)
     for change in changes:
-        owner_uids = change.metadata.owner_uids if change.metadata else ()
+        owner_uids = change.stored.owner_uids if change.stored else ()
         owners[change.key] = [by_uid[uid] for uid in owner_uids if uid in by_uid]
         for owner in owners[change.key]:
             relatives[owner].append(change.key)

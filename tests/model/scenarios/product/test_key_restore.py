@@ -58,6 +58,10 @@ def test_missing_keys_return_only_after_the_confirmation(world: Simulation, back
     confirm(world)
     assert world.is_ready(*RESTORE)
     assert keys(world) == backed_up | later
+    (pod,) = world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+    assert f"The log of pod {pod['metadata']['name']}" in world.status(*RESTORE)["message"]
+    world.user.delete(*RESTORE)
+    world.settle()
     assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
 
 
@@ -132,13 +136,13 @@ def test_pod_does_not_start_to_write_after_the_expiry_without_an_operator(world:
     assert keys(world) == later
 
 
-@pytest.mark.parametrize("action", ["delete", "withdraw", "pause"])
+@pytest.mark.parametrize("action", ["delete", "orphan", "withdraw", "pause"])
 def test_user_can_stop_a_restore(world: Simulation, action: str) -> None:
     later = preview(world)
     world.jobs.hang = True
     confirm(world)
-    if action == "delete":
-        world.user.delete(*RESTORE)
+    if action in ("delete", "orphan"):
+        world.user.delete(*RESTORE, propagation="Orphan" if action == "orphan" else "Background")
     elif action == "withdraw":
         world.user.edit(*RESTORE, confirm=None)
     else:
@@ -148,6 +152,18 @@ def test_user_can_stop_a_restore(world: Simulation, action: str) -> None:
     world.settle()
     assert world.phase(*RESTORE) in ("", "Failed")
     assert keys(world) == later
+
+
+def test_withdrawal_stops_a_restore_whose_private_key_is_gone(world: Simulation) -> None:
+    world.user.back_up("a-secret", encrypted=True)
+    world.settle()
+    preview(world, source={"backupRef": {"name": "a-secret"}})
+    world.jobs.hang = True
+    confirm(world)
+    world.user.delete("Secret", world.user.specs[RESTORE]["decryption"]["identityRef"]["name"])
+    world.user.edit(*RESTORE, confirm=None)
+    world.settle()
+    assert (outcome(world), world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})) == (("Failed", "Canceled"), [])
 
 
 def test_source_is_not_deleted_before_the_restore_ends(world: Simulation, backed_up: frozenset[str]) -> None:

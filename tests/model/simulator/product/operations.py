@@ -253,6 +253,13 @@ def _restore_keys(scene: Scene) -> None:
         world.applications.add(scene.cluster)
 
 
+def _stop_key_restores(scene: Scene) -> None:
+    for name in scene.names("EtcdKeyRestore", "Snapshotting", "Restoring") if scene.chance() else ():
+        scene.world.user.edit("EtcdKeyRestore", name, confirm=None)
+        scene.world.step()
+    _delete_unfinished("EtcdKeyRestore")(scene)
+
+
 def _have_restore(scene: Scene) -> None:
     _have_backup(scene)
     scene.world.run(4)
@@ -434,7 +441,7 @@ OPERATIONS: dict[str, Operation] = {
     "key restore": Operation(
         prepare=_have_backup,
         start=_restore_keys,
-        revert=_delete_unfinished("EtcdKeyRestore"),
+        revert=_stop_key_restores,
         is_active=lambda scene: scene.names(
             "EtcdKeyRestore", "Previewing", "AwaitingConfirmation", "Snapshotting", "Restoring"
         ),

@@ -76,7 +76,7 @@ spec:
                   rule: '!has(self.from.snapshot)'
                 - fieldPath: .keys
                   message: may have only a prefix if mode is Replace
-                  rule: self.mode != 'Replace' || !has(self.keys.namespaces) && !has(self.keys.resources)
+                  rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
               properties:
                 clusterRef:
                   description: EtcdCluster to write to. It keeps running. Immutable.
@@ -93,8 +93,10 @@ spec:
                       minLength: 1
                       maxLength: 253
                 from:
-                  description: Data to read. It must be from this cluster, or from one that the cluster was restored
-                    from. Immutable.
+                  description: |-
+                    Data to read. It must be from this cluster, or from one that the cluster was restored from. Immutable.
+
+                    Without a point, it is the moment before the last deletion of keys.objects, if a continuous backup has it.
                   type: object
                   x-kubernetes-validations:
                     - message: must specify exactly one of backupRef, scheduleRef or store
@@ -520,22 +522,35 @@ spec:
                   description: The keys to restore. Keys with a lease, such as Events, are never restored. Immutable.
                   type: object
                   x-kubernetes-validations:
-                    - message: must specify prefix, namespaces or resources
-                      rule: has(self.prefix) || has(self.namespaces) || has(self.resources)
+                    - message: must specify objects, namespaces, resources or prefix
+                      rule: has(self.prefix) || has(self.objects) || has(self.namespaces) || has(self.resources)
                     - message: 'is immutable: delete this EtcdKeyRestore and create another'
                       rule: self == oldSelf
                   properties:
                     prefix:
                       description: |-
-                        Without the other fields, selects this key and all keys below it. Only whole path segments match, so /app does not select /apple.
+                        Without the other fields, selects this key and all keys below it. Only whole path segments match, so /app does not select /apple. In the mode Missing, the keys must not be those of an API server.
 
                         With the other fields, the prefix of the API server. It is then required only if several API servers share the etcd.
                       type: string
                       minLength: 1
                       maxLength: 256
+                    objects:
+                      description: |-
+                        Deleted objects as TYPE/NAME, such as namespace/shop, configmap/settings or widgets.example.com/blue.
+
+                        Each returns with what its deletion took along: the contents of a namespace, the objects of a CRD, or dependents.
+                      type: array
+                      minItems: 1
+                      maxItems: 64
+                      x-kubernetes-list-type: set
+                      items:
+                        type: string
+                        maxLength: 507
+                        pattern: ^[a-z0-9][-a-z0-9.]*/[^/]+$
                     namespaces:
-                      description: Namespaces of the API server that uses the etcd. Each selects the Namespace object
-                        and all objects in it.
+                      description: Namespaces of the API server that uses the etcd. Without objects and resources,
+                        each means namespace/NAME.
                       type: array
                       minItems: 1
                       maxItems: 32
@@ -546,8 +561,8 @@ spec:
                         maxLength: 63
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     resources:
-                      description: Plural names, such as secrets or widgets.example.com. Each selects its objects
-                        in all namespaces, and its CRD.
+                      description: Types, such as secrets or widgets.example.com. Without objects, all missing objects
+                        of these types return.
                       type: array
                       minItems: 1
                       maxItems: 32
@@ -1003,6 +1018,12 @@ spec:
                         type: string
                         maxLength: 512
                       x-kubernetes-list-type: atomic
+                deletedAt:
+                  description: When the deletion began, if it was found in a continuous backup. The source is then
+                    the revision before it.
+                  type: string
+                  format: date-time
+                  maxLength: 64
                 preview:
                   description: What a confirmation allows. The restore fails if the keys to write no longer match
                     it.
@@ -1047,8 +1068,25 @@ spec:
                             description: Number of selected keys that exist, have a lease, or conflict with the
                               current data.
                             type: integer
+                    objects:
+                      description: The first objects or keys to write, starting with credentials and permissions.
+                        The pod's log has all of them.
+                      type: array
+                      maxItems: 64
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
                     conflicts:
                       description: Objects that do not return as they were in the backup, each with the reason.
+                      type: array
+                      maxItems: 64
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
+                    warnings:
+                      description: Effects that the preview cannot rule out.
                       type: array
                       maxItems: 64
                       x-kubernetes-list-type: atomic
@@ -1069,9 +1107,18 @@ spec:
                     keys:
                       description: Number of keys that were created, overwritten or deleted.
                       type: integer
-                    recreated:
-                      description: Objects that a controller or a user created after the preview. They were not
-                        changed, and have another UID.
+                    objects:
+                      description: The first objects or keys that were created in the mode Missing. The pod's log
+                        has all keys.
+                      type: array
+                      maxItems: 64
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
+                    skipped:
+                      description: Objects that were not written, because they conflict with one that was created
+                        after the preview.
                       type: array
                       maxItems: 64
                       x-kubernetes-list-type: atomic

@@ -6,8 +6,12 @@
   resources: [etcdclusters]
   verbs: [patch]
 - apiGroups: [externaletcd.io]
-  resources: [etcdbackupschedules, etcdkeyrestores]
+  resources: [etcdbackupschedules]
   verbs: [get, list, watch]
+# patch: set the finalizer that stops the writes when a key restore is deleted.
+- apiGroups: [externaletcd.io]
+  resources: [etcdkeyrestores]
+  verbs: [get, list, watch, patch]
 # patch: set the finalizer that cancels a restore when it is deleted.
 # create, delete: load the snapshot of an EtcdMigration.
 - apiGroups: [externaletcd.io]

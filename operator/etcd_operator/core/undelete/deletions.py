@@ -1,0 +1,120 @@
+"""Finds the revision at which the last deletion of some objects began, in the writes of a continuous backup.
+
+An object with finalizers first gets a `deletionTimestamp`. Its contents or dependents are deleted next, and its own key
+last. The deletion therefore begins with the first write that has that timestamp.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, Location
+from etcd_operator.core.keyspace.objects import read_object
+from etcd_operator.core.keyspace.selection import RefusedError, Selection
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.undelete.scope import is_object, named_objects
+
+#: Deletions that began further apart are not one accident. The later object would return without its last changes.
+MAX_DELETION_SPREAD: Final = timedelta(minutes=5)
+#: How far the clocks of the API server and the recorder may differ.
+_CLOCK_TOLERANCE: Final = timedelta(minutes=5)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class DeletionQuery:
+    """Asks for the last deletion of the named objects before `requested_at`."""
+
+    selection: Selection
+    requested_at: datetime
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Deletion:
+    """The earliest known write of one deletion.
+
+    Attributes:
+        time: When the recorder received that write.
+        marked_at: The time in the object, if it was seen while it was terminating.
+        is_complete: The write before it was seen too.
+    """
+
+    revision: int
+    time: datetime
+    marked_at: datetime | None = None
+    is_complete: bool = False
+
+
+class DeletionSearch:
+    """Follows the writes from the newest to the oldest. `suffixes` has the ends of all keys that can matter."""
+
+    def __init__(self, selection: Selection) -> None:
+        self._selection = selection
+        self._references = named_objects(selection)
+        self._deletions: dict[bytes, Deletion] = {}
+        self._found: set[str] = set()
+        self.suffixes = tuple(f"/{reference.partition('/')[2]}".encode() for reference in self._references)
+
+    def add(self, key: bytes, value: bytes | None, revision: int, time: datetime) -> None:
+        """Add the next older write. `value` is None for the removal of the key."""
+        known = self._deletions.get(key)
+        if known is None:
+            if value is None and (references := self._references_to(key) - self._found):
+                self._found |= references
+                self._deletions[key] = Deletion(revision=revision, time=time)
+        elif not known.is_complete and revision < known.revision:  # Segments can overlap.
+            stored = read_object(value) if value else None
+            if stored and stored.deleted_at:
+                self._deletions[key] = Deletion(revision=revision, time=time, marked_at=stored.deleted_at)
+            elif stored is None and value and known.time - time < MAX_DELETION_SPREAD and self._has_contents(key):
+                raise RefusedError(
+                    f"The deletion ended at {timestamp(known.time)}, but encryption at rest hides when it began. "
+                    "Choose a time before that."
+                )
+            else:
+                self._deletions[key] = replace(known, is_complete=True)
+
+    def _references_to(self, key: bytes) -> set[str]:
+        return {
+            reference
+            for location in self._possible_locations(key)
+            for reference in self._references
+            if is_object(reference, self._selection, location, key)
+        }
+
+    def _has_contents(self, key: bytes) -> bool:
+        return any(location.resource in (NAMESPACES, CRDS) for location in self._possible_locations(key))
+
+    def _possible_locations(self, key: bytes) -> Iterator[Location]:
+        """Only a snapshot shows the API server's prefix. Try each part of the key that does not end in an API group."""
+        parts = key.split(b"/")
+        prefixes = [b"/".join(parts[:end]) + b"/" for end in range(1, len(parts)) if b"." not in parts[end - 1]]
+        for prefix in [self._selection.directory] if self._selection.prefix else prefixes:
+            if location := KeyLayout((), [prefix]).locate(key):
+                yield location
+
+    def needs_earlier_writes(self, time: datetime, base_revision: int | None) -> bool:
+        """Whether the search must go on before this time.
+
+        Args:
+            base_revision: That of the oldest backup that the search has passed, if any. It shows an object that has
+                been terminating for longer, so the search need not read the whole recording to rule that out.
+        """
+
+        def may_begin_earlier(deletion: Deletion) -> bool:
+            if deletion.marked_at:
+                return time > deletion.marked_at - _CLOCK_TOLERANCE
+            return base_revision is None or base_revision >= deletion.revision
+
+        unfinished = (deletion for deletion in self._deletions.values() if not deletion.is_complete)
+        return not self._found.issuperset(self._references) or any(map(may_begin_earlier, unfinished))
+
+    def result(self) -> Deletion | None:
+        """Return the first of the deletions, or None if none was found. Raises `RefusedError`."""
+        deletions = sorted(self._deletions.values(), key=lambda deletion: deletion.revision)
+        if deletions and deletions[-1].time - deletions[0].time > MAX_DELETION_SPREAD:
+            raise RefusedError(
+                f"The objects were deleted at different times, from {timestamp(deletions[0].time)} to "
+                f"{timestamp(deletions[-1].time)}. Undo each deletion separately, or choose a time."
+            )
+        return deletions[0] if deletions else None

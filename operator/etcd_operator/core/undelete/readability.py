@@ -1,0 +1,53 @@
+"""Checks that the running API server can read an old object.
+
+One unreadable object makes each list of its resource fail, and the API server cannot delete it. Naming the object
+therefore overrides none of these checks.
+"""
+
+from etcd_operator.core.keyspace.layout import CRDS, SYSTEM_NAMESPACE_KEY, Location
+from etcd_operator.core.undelete.state import Candidate, Encoding, Undelete
+
+
+def check_encoding(state: Undelete, candidate: Candidate) -> str | None:
+    """Require a live object of the resource with the same encryption key, and with the same alpha or beta version.
+
+    An API server without the provider `identity` cannot read plain values either.
+    """
+    resource = candidate.resource
+    encoding = Encoding.of(state.comparison.selected[candidate.key], resource)
+    in_use = state.live_encodings.get(resource, frozenset())
+    if encoding in in_use:
+        return None
+    if not in_use and encoding == Encoding() and not _may_encrypt_everything(state):
+        return None
+    form = "without encryption"
+    if encoding.encryption_key:
+        form = f"with the encryption key {encoding.encryption_key}"
+    elif encoding.version:
+        form = f"as {encoding.version}"
+    elif any(not other.encryption_key for other in in_use):
+        form = "in a stable version"
+    return (
+        f"no current {resource} are stored {form}, so the API server may be unable to read it. To show that it can, "
+        "let it store one that way, and try again."
+    )
+
+
+def _may_encrypt_everything(state: Undelete) -> bool:
+    namespace = state.comparison.live.get(state.scope.prefix + SYSTEM_NAMESPACE_KEY)
+    return namespace is not None and bool(namespace.encryption_key)
+
+
+def check_custom_version(state: Undelete, candidate: Candidate) -> str | None:
+    """Compare a custom resource with its live CRD. One that returns with it is from the same moment."""
+    key = Location(state.scope.prefix, CRDS).key(candidate.resource)
+    live_facts, old_facts = state.comparison.live.get(key), state.comparison.facts_in_backup(key)
+    if live_facts is None or (old_facts and old_facts.digest == live_facts.digest):
+        return None
+    live, old = (stored.definition if stored else None for stored in (state.live(key), state.backed_up(key)))
+    if live is None or old is None or (live.kind, live.scope) != (old.kind, old.scope):
+        return "its CRD has changed, so the API server may be unable to read it. Create it from its manifest."
+    versions = {candidate.stored.version} if candidate.stored else old.stored_versions
+    if removed := sorted(versions - live.stored_versions):
+        return f"its CRD no longer has {removed[0]} in status.storedVersions. Create it from its manifest."
+    return None

@@ -1,0 +1,33 @@
+"""Reads what the pods need from an EtcdKeyRestore. The agent gets the result, and loads no API model."""
+
+from datetime import timedelta
+
+from etcd_operator.api.key_restore import EtcdKeyRestore
+from etcd_operator.core.backup.store_pod import store_pod_name
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.undelete.deletions import DeletionQuery
+from etcd_operator.core.undelete.scope import named_objects
+
+
+def selection_of(restore: EtcdKeyRestore) -> Selection:
+    keys = restore.spec.keys
+    return Selection(
+        prefix=keys.prefix or "",
+        objects=keys.objects or (),
+        namespaces=keys.namespaces or (),
+        resources=keys.resources or (),
+    )
+
+
+def deletion_query(restore: EtcdKeyRestore) -> DeletionQuery | None:
+    """Return the deletion to search for, or None if the restore has a point or names no object."""
+    selection, created_at = selection_of(restore), restore.metadata.creation_timestamp
+    if created_at is None or not restore.spec.from_.is_latest or not named_objects(selection):
+        return None
+    # The API server rounds the time down.
+    return DeletionQuery(selection=selection, requested_at=created_at + timedelta(seconds=1))
+
+
+def pod_name(restore: EtcdKeyRestore) -> str:
+    """Return the name of the pod that previews or writes. Its log lists all keys."""
+    return store_pod_name(restore, "keys")

@@ -1,0 +1,251 @@
+"""Decides which objects of the scope return.
+
+A check returns the obstacle that keeps an object from returning, or None. The obstacle follows the object's name and a
+colon in the preview.
+"""
+
+from collections.abc import Container, Iterator, Mapping
+
+from etcd_operator.core.keyspace.changes import Change, Changes
+from etcd_operator.core.keyspace.layout import NAMESPACES, SERVICES, SYSTEM_NAMESPACE_KEY, Location, name_of, printable
+from etcd_operator.core.keyspace.objects import StoredObject
+from etcd_operator.core.keyspace.selection import RefusedError
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import list_names
+from etcd_operator.core.undelete import readability, volumes
+from etcd_operator.core.undelete.resources import Returns, decision_for
+from etcd_operator.core.undelete.scope import ADOPTED_RESOURCES
+from etcd_operator.core.undelete.state import Candidate, Undelete
+
+_RECREATED = "a controller creates it again if it is needed."
+
+
+def plan_undelete(state: Undelete) -> Changes:
+    """Plan to create the objects that may return, with credentials and permissions first. Raises `RefusedError`."""
+    comparison = state.comparison
+    _check_same_kubernetes_cluster(state)
+    _check_deletion_is_whole(state)
+    returning = dict(_find_candidates(state))
+    obstacles = {}
+    for key, candidate in returning.items():
+        if obstacle := next(filter(None, (check(state, candidate) for check in _OBJECT_CHECKS)), None):
+            obstacles[key] = obstacle
+    while True:
+        returning = {key: candidate for key, candidate in returning.items() if key not in obstacles}
+        if not (further := dict(_find_broken_dependencies(state, returning))):
+            break
+        obstacles |= further
+    ordered = sorted(returning, key=lambda key: not decision_for(returning[key].resource).grants_access)
+    return Changes(
+        writes=[Change.creation(key, comparison.selected[key]) for key in ordered],
+        skipped=[key for key in comparison.selected if key not in returning],
+        obstacles=obstacles | dict(_describe_existing(state)),
+        warnings=list(_find_warnings(state, returning)),
+        refusal=_describe_living_container(state, ordered),
+    )
+
+
+def _find_candidates(state: Undelete) -> Iterator[tuple[bytes, Candidate]]:
+    comparison = state.comparison
+    for key, facts in comparison.selected.items():
+        if key not in comparison.live and not facts.has_lease and (location := comparison.layout.locate(key)):
+            yield key, Candidate(key, location, facts.stored, is_named=key in state.scope.named)
+
+
+def _find_broken_dependencies(state: Undelete, returning: Mapping[bytes, Candidate]) -> Iterator[tuple[bytes, str]]:
+    for key, candidate in returning.items():
+        if obstacle := next(filter(None, (check(state, candidate, returning) for check in _DEPENDENCY_CHECKS)), None):
+            yield key, obstacle
+
+
+def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
+    for key, facts in state.comparison.selected.items():
+        live = state.comparison.live.get(key)
+        if live and live.is_terminating:
+            yield key, "it is still being deleted. Try again when it is gone."
+        elif live and live.has_other_uid(facts):
+            yield key, "it was created again, with another UID."
+        elif live and (key in state.scope.named or live.create_revision != facts.create_revision):
+            yield key, "it exists."
+
+
+def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate]) -> Iterator[str]:
+    if not state.is_exact and not state.scope.named >= returning.keys():
+        yield "Objects that were deleted on purpose since the backup return too. Check the list for revoked access."
+    if any(candidate.is_custom for candidate in returning.values()):
+        yield "What the controllers of custom resources do with old objects is unknown. They may repeat or undo work."
+
+
+# --- The whole request
+
+
+def _check_same_kubernetes_cluster(state: Undelete) -> None:
+    """One etcd cluster can serve another Kubernetes cluster under the same prefix after its keys were deleted."""
+    key = state.scope.prefix + SYSTEM_NAMESPACE_KEY
+    live, old = state.live(key), state.backed_up(key)
+    if live and old and live.uid != old.uid:
+        raise RefusedError(
+            f"The keys under {printable(state.scope.prefix)} in the backup are from another Kubernetes cluster: the "
+            "namespace kube-system has another UID. Choose a later backup, or use the mode Replace for the prefix."
+        )
+
+
+def _check_deletion_is_whole(state: Undelete) -> None:
+    """A Namespace or a CRD is deleted over many revisions. All of them must lie between the backup and now."""
+    for key in sorted(state.scope.containers):
+        name, live, old = state.comparison.describe(key), state.live(key), state.backed_up(key)
+        if live and live.deleted_at:
+            raise RefusedError(
+                f"The object {name} is still being deleted, which would delete the restored objects too. Wait until "
+                "it is gone, and try again."
+            )
+        if old and old.deleted_at:
+            raise RefusedError(
+                f"In the backup, {name} was already being deleted. Choose a backup or a time from before "
+                f"{timestamp(old.deleted_at)}."
+            )
+
+
+def _describe_living_container(state: Undelete, missing: list[bytes]) -> str:
+    """Refuse a Namespace or a CRD that was never deleted. What it lacks was probably deleted on purpose.
+
+    The revision shows a deletion even if the UID is the same, so an interrupted undelete can be repeated.
+    """
+    comparison = state.comparison
+    for key in sorted(state.scope.containers):
+        if key in comparison.live and comparison.live[key].create_revision == comparison.selected[key].create_revision:
+            names = list_names(list(map(comparison.describe, missing)), limit=3)
+            advice = f"These objects are missing: {names}. Name those that you want, or select a resource."
+            if not missing:
+                advice = "Name the objects that you miss, or choose an earlier backup or time to list them."
+            return f"The object {comparison.describe(key)} has not been deleted since the backup. {advice}"
+    return ""
+
+
+# --- One object
+
+
+def _check_generated(state: Undelete, candidate: Candidate) -> str | None:
+    """An old pod counts as a ready replica, and displaces a real one. Old addresses may belong to other pods."""
+    stored = candidate.stored
+    if candidate.resource in ("pods", "endpointslices"):
+        return _RECREATED if stored is None or stored.owner_uids else None
+    if candidate.resource == "endpoints":
+        service = state.backed_up(candidate.location._replace(resource=SERVICES).key(name_of(candidate.key)))
+        if service is None:
+            return candidate.unless_named("its addresses may belong to other pods.")
+        return _RECREATED if service.selector else None
+    return None
+
+
+def _check_not_terminating(state: Undelete, candidate: Candidate) -> str | None:
+    if candidate.stored and candidate.stored.deleted_at:
+        return f"it was already being deleted in the backup, since {timestamp(candidate.stored.deleted_at)}."
+    return None
+
+
+def _check_decision(state: Undelete, candidate: Candidate) -> str | None:
+    decision, stored = decision_for(candidate.resource), candidate.stored
+    if decision.returns is Returns.NEVER:
+        return decision.effect
+    if decision.needs_content and stored is None:
+        return candidate.unless_named("it is encrypted, so it cannot be checked for conflicts.")
+    is_idle = stored is not None and stored.is_idle
+    is_alone = Location(state.scope.prefix, NAMESPACES).key(candidate.location.namespace) not in state.comparison.live
+    is_allowed = {
+        Returns.ALWAYS: True,
+        Returns.IF_IDLE: is_idle,
+        Returns.IF_IDLE_OR_EXACT: is_idle or state.is_exact,
+        Returns.IF_EXACT_OR_ALONE: state.is_exact or is_alone,
+        Returns.IF_NAMED: False,
+    }
+    return None if is_allowed[decision.returns] else candidate.unless_named(decision.effect)
+
+
+def _check_addresses(state: Undelete, candidate: Candidate) -> str | None:
+    """The API server lets two Services keep the same address, and only reports that in an event."""
+    for address in sorted(candidate.stored.addresses if candidate.stored else ()):
+        if other := state.service_by_address.get(address):
+            return f"{state.comparison.describe(other)} has taken its {address}. Create it from its manifest."
+    return None
+
+
+def _check_adopts_nothing(state: Undelete, candidate: Candidate) -> str | None:
+    """A workload replaces or scales down what it adopts, unless that is exactly what its deletion has orphaned."""
+    workload, adopted = candidate.stored, ADOPTED_RESOURCES.get(candidate.resource, "")
+    for key, live in state.live_objects(adopted, candidate.location.namespace).items():
+        if live and (live.controller_uid or live.is_idle or live.deleted_at):
+            continue
+        if live is None or workload is None:
+            return candidate.unless_named(f"it may take over current {adopted}, which encryption hides.")
+        old = state.backed_up(key)
+        was_orphaned = state.is_exact and old is not None and (old.uid, old.controller_uid) == (live.uid, workload.uid)
+        if _adopts(workload, live) and not was_orphaned:
+            return f"it would take over {state.comparison.describe(key)}. Create it from its current manifest."
+    return None
+
+
+def _check_not_adopted(state: Undelete, candidate: Candidate) -> str | None:
+    for resource in (resource for resource, adopted in ADOPTED_RESOURCES.items() if adopted == candidate.resource):
+        for key, live in state.live_objects(resource, candidate.location.namespace).items():
+            if live and candidate.stored and _adopts(live, candidate.stored):
+                return f"{state.comparison.describe(key)} would adopt it, and could delete a running pod instead."
+    return None
+
+
+def _adopts(workload: StoredObject, other: StoredObject) -> bool:
+    return not other.controller_uid and not other.is_idle and workload.selector <= other.labels
+
+
+_OBJECT_CHECKS = (
+    _check_generated,
+    _check_not_terminating,
+    volumes.check_disk,
+    _check_addresses,
+    _check_adopts_nothing,
+    _check_not_adopted,
+    _check_decision,
+    readability.check_custom_version,
+    readability.check_encoding,
+)
+
+
+# --- An object and the others that return
+
+
+def _check_containers(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
+    comparison = state.comparison
+    for key in candidate.location.containers:
+        live = comparison.live.get(key)
+        if live and live.is_terminating:
+            return f"{comparison.describe(key)} is still being deleted. Try again when it is gone."
+        if live is None and key in comparison.backup and key not in returning:  # An aggregated API has no CRD.
+            advice = "return." if key in comparison.selected else "exist. Name it too."
+            return f"{comparison.describe(key)} does not {advice}"
+    return None
+
+
+def _check_owners(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
+    """The garbage collector deletes an object as soon as none of its owners exists, and not before."""
+    stored = candidate.stored
+    if stored is None or not stored.owner_uids:
+        return None
+    owners = {uid: key for uid in stored.owner_uids if (key := state.scope.key_by_uid.get(uid))}
+    alive = {uid for uid, key in owners.items() if state.is_alive(key)}
+    is_dependent = candidate.key not in state.scope.requested and stored.volume is None
+    if stored.controller_uid in alive or (alive and is_dependent):
+        return candidate.unless_named("its owner exists, and creates it again if it is needed.")
+    if alive or any(key in returning for key in owners.values()):
+        return None
+    # A claim that the garbage collector deletes can take its disk along.
+    if len(owners) < len(stored.owner_uids) and not stored.volume_name:
+        return candidate.unless_named("its owner is unknown or encrypted, so Kubernetes may delete it again.")
+    return "its owner does not return, so Kubernetes would delete it again."
+
+
+_DEPENDENCY_CHECKS = (
+    _check_containers,
+    _check_owners,
+    volumes.check_claim_of_volume,
+    volumes.check_volume_of_claim,
+)

@@ -1,0 +1,102 @@
+"""The input of the rules of an undelete."""
+
+from collections import defaultdict
+from collections.abc import Mapping, Set
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple, Self
+
+from etcd_operator.core.keyspace.changes import Comparison, KeyFacts
+from etcd_operator.core.keyspace.layout import Location
+from etcd_operator.core.keyspace.objects import StoredObject
+from etcd_operator.core.undelete.resources import is_custom
+from etcd_operator.core.undelete.scope import Scope
+
+
+class Encoding(NamedTuple):
+    """What an API server needs to read a value.
+
+    Attributes:
+        encryption_key: "" if the value is not encrypted.
+        version: The alpha or beta version of a built-in object, or "". Kubernetes does not remove stable versions.
+    """
+
+    encryption_key: str = ""
+    version: str = ""
+
+    @classmethod
+    def of(cls, facts: KeyFacts, resource: str) -> Self:
+        # The API server stores CRDs and APIServices, whose resources have a dot, as v1beta1 without serving that.
+        version = facts.stored.version if facts.stored and "." not in resource else ""
+        return cls(facts.encryption_key, version if "alpha" in version or "beta" in version else "")
+
+
+class Candidate(NamedTuple):
+    """A selected object that does not exist. `stored` is None if it is unreadable."""
+
+    key: bytes
+    location: Location
+    stored: StoredObject | None
+    is_named: bool
+
+    @property
+    def resource(self) -> str:
+        return self.location.resource
+
+    @property
+    def is_custom(self) -> bool:
+        return is_custom(self.resource)
+
+    def unless_named(self, effect: str) -> str | None:
+        """Return the obstacle for an effect that the user can accept."""
+        return None if self.is_named else f"{effect} To restore it anyway, name it as {self.resource}/NAME."
+
+
+@dataclass(frozen=True, kw_only=True)
+class Undelete:
+    """What is known about the backup and the running cluster.
+
+    Attributes:
+        live_encodings: By resource, encodings of its live objects. They include each one that a selected object shares.
+        is_before_deletion: The backup is the moment before the deletion of the named objects began.
+    """
+
+    comparison: Comparison
+    scope: Scope
+    live_encodings: Mapping[str, Set[Encoding]]
+    is_before_deletion: bool
+
+    @cached_property
+    def is_exact(self) -> bool:
+        """Whether this deletion explains all that is missing. It does not if it has been undone before."""
+        return self.is_before_deletion and not any(map(self.is_alive, self.scope.named))
+
+    def live(self, key: bytes) -> StoredObject | None:
+        """Return the object in the running etcd, or None if it is missing or unreadable."""
+        facts = self.comparison.live.get(key)
+        return facts.stored if facts else None
+
+    def backed_up(self, key: bytes) -> StoredObject | None:
+        """Return the object in the backup, or None if it is missing or unreadable."""
+        facts = self.comparison.facts_in_backup(key)
+        return facts.stored if facts else None
+
+    def is_alive(self, key: bytes) -> bool:
+        """Whether the running etcd is known to have the very object that the backup has, and keeps it."""
+        live, old = self.live(key), self.backed_up(key)
+        return live is not None and old is not None and live.uid == old.uid and live.deleted_at is None
+
+    def live_objects(self, resource: str, namespace: str = "") -> Mapping[bytes, StoredObject | None]:
+        return self._live_by_location.get(Location(self.scope.prefix, resource, namespace), {})
+
+    @cached_property
+    def _live_by_location(self) -> Mapping[Location | None, Mapping[bytes, StoredObject | None]]:
+        objects: defaultdict[Location | None, dict[bytes, StoredObject | None]] = defaultdict(dict)
+        for key, facts in self.comparison.live.items():
+            objects[self.comparison.layout.locate(key)][key] = facts.stored
+        return objects
+
+    @cached_property
+    def service_by_address(self) -> Mapping[str, bytes]:
+        live = self.comparison.live.items()
+        return {address: key for key, facts in live if facts.stored for address in facts.stored.addresses}

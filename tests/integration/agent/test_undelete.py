@@ -1,0 +1,263 @@
+"""The programs of an undelete, on objects that a real kube-apiserver has stored. No controller runs."""
+
+import asyncio
+import json
+import subprocess
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcd_operator.agent.catalog.selection import select_point
+from etcd_operator.agent.keyspace import restore
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.keyspace.layout import KeyLayout
+from etcd_operator.core.keyspace.objects import read_object
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.undelete.deletions import DeletionQuery
+from etcd_operator.core.undelete.resources import DECISIONS, is_resource
+from integration.agent.test_key_restore import Pod, lab, values
+from integration.api_server import ApiServer
+from integration.continuous import Lab
+from localcluster import versions
+from localcluster.build.artifacts import ensure_kubectl
+from localcluster.progress import Progress
+
+__all__ = ["lab"]
+
+TEMPLATE = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
+WORKLOAD = {"selector": {"matchLabels": {"app": "web"}}, "template": TEMPLATE}
+NO_FINALIZERS = ("--type=merge", "-p", '{"metadata":{"finalizers":null}}')
+
+
+@dataclass
+class Guest:
+    """An API server on the etcd of the lab. Commands use its namespace shop."""
+
+    server: ApiServer
+
+    def kubectl(self, *arguments: str, stdin: Manifest | None = None) -> str:
+        command = [str(ensure_kubectl(Progress())), f"--kubeconfig={self.server.admin_kubeconfig}", "-n", "shop"]
+        return subprocess.check_output([*command, *arguments], input=json.dumps(stdin), text=True, timeout=60)
+
+    def apply(self, kind: str, name: str, spec: Any = None, version: str = "v1", **metadata: Any) -> str:
+        """Return the object's UID."""
+        manifest = {"apiVersion": version, "kind": kind, "metadata": {"name": name, **metadata}}
+        manifest |= {"spec": spec} if spec else {}
+        return self.kubectl("apply", "--validate=false", "-f", "-", "-o", "jsonpath={.metadata.uid}", stdin=manifest)
+
+    def remove(self, *objects: str) -> None:
+        self.kubectl("patch", *objects, *NO_FINALIZERS)
+        self.kubectl("delete", *objects)
+
+    def names(self, resources: str) -> list[str]:
+        return self.kubectl("get", resources, "--all-namespaces", "-o", "name").split()
+
+    def bind(self, name: str, **source: Any) -> None:
+        """Create a claim and a volume that is erased without it."""
+        size, modes = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"]}
+        uid = self.apply("PersistentVolumeClaim", name, {"volumeName": name, "resources": {"requests": size}, **modes})
+        spec = {"capacity": size, "persistentVolumeReclaimPolicy": "Delete", **modes}
+        source = source or {"hostPath": {"path": "/tmp/disk"}}
+        self.apply(
+            "PersistentVolume", name, {**spec, **source, "claimRef": {"namespace": "shop", "name": name, "uid": uid}}
+        )
+
+    def define_widgets(self, *names: str) -> None:
+        """Serve these versions, and declare that all objects are stored in the last one."""
+        schema = {"openAPIV3Schema": {"type": "object"}}
+        served = [{"name": name, "served": True, "storage": name == names[-1], "schema": schema} for name in names]
+        spec = {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}}
+        self.apply(
+            "CustomResourceDefinition", "widgets.example.com", spec | {"versions": served}, "apiextensions.k8s.io/v1"
+        )
+        status = json.dumps({"status": {"storedVersions": names[-1:]}})
+        self.kubectl("patch", "crd/widgets.example.com", "--subresource=status", "--type=merge", "-p", status)
+        self.kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")
+
+
+@pytest.fixture
+async def guest(lab: Lab, tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Guest]:
+    folder, files = tmp_path / "api", lab.certificate()
+    folder.mkdir()
+    flags = {"etcd-cafile": f"{files}/ca.crt", "etcd-certfile": f"{files}/tls.crt", "etcd-keyfile": f"{files}/tls.key"}
+    flags["etcd-servers"] = lab.etcd.members["m0"].client_url
+    if version := getattr(request, "param", None):
+        flags |= {"runtime-config": "api/all=true", "feature-gates": "AllAlpha=true,AllBeta=true"}
+    server = ApiServer(folder, etcd=flags, version=version or versions.KUBERNETES)
+    try:
+        await asyncio.to_thread(server.start)
+        Guest(server).kubectl("create", "namespace", "shop")
+        yield Guest(server)
+    finally:
+        server.stop(kill=True)
+
+
+async def confirm(pod: Pod) -> str:
+    """Write whatever the preview offers, and return the preview."""
+    preview = await pod.run()
+    if "refusal" not in preview:
+        assert "result" in await pod.run(preview)
+    return json.dumps(preview)
+
+
+@pytest.mark.parametrize(
+    "guest",
+    [
+        pytest.param(versions.KUBERNETES, marks=pytest.mark.merge),
+        pytest.param(versions.NEWEST_KUBERNETES, marks=pytest.mark.slow),
+    ],
+    indirect=True,
+)
+async def test_every_built_in_resource_has_a_decision(guest: Guest) -> None:
+    undecided = []
+    for line in guest.kubectl("api-resources", "--verbs=watch", "--no-headers").splitlines():
+        plural, *short_names, version, _, kind = line.split()
+        group = version.rpartition("/")[0]
+        names = filter(None, (f"{plural}.{group}".rstrip("."), kind.lower(), *"".join(short_names).split(",")))
+        undecided += [name for name in names if sum(is_resource(resource, name) for resource in DECISIONS) != 1]
+    assert undecided == []
+
+
+@pytest.mark.merge
+async def test_protobuf_and_json_give_the_same_facts(lab: Lab, guest: Guest) -> None:
+    for kind in ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet"):
+        guest.apply(kind, "web", WORKLOAD, "apps/v1")
+    guest.apply("ReplicationController", "web", {"template": TEMPLATE})
+    guest.apply("Pod", "web", TEMPLATE["spec"], labels={"app": "web"}, finalizers=["example.com/a"])
+    owner = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": "1", "controller": True}
+    guest.apply("ConfigMap", "web", ownerReferences=[{**owner, "uid": "2", "controller": False}, owner])
+    guest.kubectl("create", "service", "nodeport", "web", "--tcp=80")
+    guest.kubectl("create", "job", "web", "--image=web")
+    guest.kubectl("create", "cronjob", "web", "--image=web", "--schedule=@daily")
+    failed = [{"type": kind, "status": "True"} for kind in ("FailureTarget", "Failed")]
+    for name, status in (
+        ("pod", {"phase": "Failed"}),
+        ("job", {"conditions": failed, "startTime": "2026-01-01T00:00:00Z"}),
+    ):
+        guest.kubectl("patch", name, "web", "--subresource=status", "-p", json.dumps({"status": status}))
+    guest.kubectl("patch", "cronjob/web", "-p", '{"spec":{"suspend":true}}')
+    guest.kubectl("delete", "pod/web", "--wait=false")
+    host = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["a"]}
+    affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [host]}]}}
+    guest.bind("web", csi={"driver": "a", "volumeHandle": "vol-1"}, nodeAffinity=affinity)
+
+    stored = await values(lab)
+    locations = {key: KeyLayout(stored).locate(key) for key in stored if key.endswith(b"/web")}
+    assert len(locations) == 12
+    for key, location in locations.items():
+        assert location is not None
+        served = guest.kubectl("get", location.resource, "web", "-o", "json").encode()
+        facts = read_object(stored[key], location.resource)
+        assert facts is not None
+        assert (location.key("web"), facts) == (key, read_object(served, location.resource))
+        assert facts.is_idle == (location.resource in ("pods", "jobs", "cronjobs"))
+
+
+@pytest.mark.slow
+async def test_replaced_pod_does_not_return(lab: Lab, guest: Guest) -> None:
+    owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "controller": True}
+    owner["uid"] = guest.apply("ReplicaSet", "web", WORKLOAD, "apps/v1")
+    guest.apply("Pod", "old", TEMPLATE["spec"], ownerReferences=[owner])
+    guest.apply("ConfigMap", "settings")
+    pod = await Pod.for_new_backup(lab, Selection(namespaces=("shop",)))
+    guest.kubectl("delete", "pod/old", "configmap/settings")
+    preview = await confirm(pod)
+    assert guest.names("pods") == []
+    assert "These objects are missing: configmaps shop/settings." in preview
+
+
+@pytest.mark.slow
+async def test_old_volume_of_a_moved_disk_does_not_return(lab: Lab, guest: Guest) -> None:
+    guest.bind("old")
+    pod = await Pod.for_new_backup(lab, Selection(resources=("persistentvolumes",)))
+    guest.remove("pvc/old", "pv/old")
+    guest.bind("new")
+    preview = await confirm(pod)
+    assert guest.names("pv") == ["persistentvolume/new"]
+    assert "persistentvolumes new may have the same disk" in preview
+
+
+@pytest.mark.slow
+async def test_secret_of_another_namespace_does_not_return(lab: Lab, guest: Guest) -> None:
+    guest.apply("Secret", "lost")
+    guest.kubectl("create", "secret", "generic", "revoked", "-n", "default")
+    pod = await Pod.for_new_backup(lab, Selection(namespaces=("shop",), resources=("secrets",)))
+    guest.kubectl("delete", "secrets", "--all", "--all-namespaces")
+    preview = await confirm(pod)
+    assert guest.names("secrets") == ["secret/lost"]
+    assert "secrets shop/lost" in preview
+
+
+@pytest.mark.slow
+async def test_object_of_a_removed_version_does_not_return(lab: Lab, guest: Guest) -> None:
+    guest.define_widgets("v1beta1")
+    guest.apply("Widget", "a", version="example.com/v1beta1")
+    pod = await Pod.for_new_backup(lab, Selection(resources=("widgets.example.com",)))
+    guest.kubectl("delete", "widget/a")
+    guest.define_widgets("v1beta1", "v1")
+    guest.define_widgets("v1")
+    preview = await confirm(pod)
+    assert json.loads(guest.kubectl("get", "--raw=/apis/example.com/v1/widgets"))["items"] == []
+    assert "no longer has v1beta1" in preview
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("taken", ["never", "after the preview", "just before the write"])
+async def test_volume_returns_only_if_its_claim_did(lab: Lab, guest: Guest, taken: str) -> None:
+    guest.bind("data")
+    pod = await Pod.for_new_backup(lab, Selection(objects=("pvc/data", "pv/data"), namespaces=("shop",)))
+    guest.remove("pvc/data", "pv/data")
+    preview, send = await pod.run(), restore.KeyRestore._send
+
+    def create_other_claim() -> None:
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        guest.apply("PersistentVolumeClaim", "data", spec)
+
+    async def send_too_late(*arguments: Any) -> list[bytes]:
+        create_other_claim()
+        return await send(*arguments)
+
+    if taken == "after the preview":
+        create_other_claim()
+    elif taken != "never":
+        lab.monkeypatch.setattr(restore.KeyRestore, "_send", send_too_late)
+    for _attempt in range(2):
+        result = (await pod.run(preview))["result"]
+        assert (len(guest.names("pv")), result["keys"], len(result["skipped"])) == (
+            (1, 2, 0) if taken == "never" else (0, 0, 2)
+        )
+
+
+@pytest.mark.merge
+async def test_recording_shows_the_revision_before_the_deletion(lab: Lab, guest: Guest) -> None:
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"/marker"))
+        base = await lab.back_up()
+        guest.apply("ConfigMap", "settings")
+        guest.kubectl("delete", "configmap/settings")
+        guest.apply("ConfigMap", "settings", finalizers=["example.com/a"])
+        guest.kubectl("delete", "configmap/settings", "--wait=false")
+        began = int(guest.kubectl("get", "configmap/settings", "-o", "jsonpath={.metadata.resourceVersion}"))
+        await lab.wait_until_stored(began)
+        guest.kubectl("label", "configmap/settings", "stuck=true")
+        await lab.back_up()
+        guest.kubectl("patch", "configmap/settings", *NO_FINALIZERS)
+        selection = Selection(objects=("cm/settings",), namespaces=("shop",))
+        cluster = KnownCluster(key=base.cluster_key, cluster_id=base.cluster_id)
+        query = Query(cluster=cluster, deletion=DeletionQuery(selection=selection, requested_at=datetime.now(UTC)))
+        result = await select_point(query, lab.store)
+    assert (result["name"], result["replayed_revision"], "deleted_at" in result) == (base.name, began - 1, True)
+
+
+@pytest.mark.slow
+async def test_replace_notices_a_running_api_server(lab: Lab, guest: Guest) -> None:
+    lab.monkeypatch.setattr(restore, "QUIET_SECONDS", 11)  # It renews its leases every 10 seconds.
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/registry"), replaces=True)
+    guest.apply("ConfigMap", "later")
+    assert "A client has written" in (await pod.run())["refusal"]
