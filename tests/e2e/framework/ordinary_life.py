@@ -133,7 +133,7 @@ class OrdinaryLife:
     def _upgrade_crd(self) -> None:
         self._define_gadgets("v1beta1", "v1")
         time.sleep(2)  # Nothing shows when the API server has begun to store the new version.
-        self._kubectl("annotate", self._crd, "--all", "--all-namespaces", "migrated=true")
+        self._cluster.kubectl("annotate", self._crd, "--all", "--all-namespaces", "migrated=true")
         status = json.dumps({"status": {"storedVersions": ["v1"]}})
         self._kubectl("patch", "crd", self._crd, "--subresource=status", "--type=merge", "-p", status)
         self._define_gadgets("v1")

@@ -98,15 +98,17 @@ class DeletionSearch:
 
         Args:
             base_revision: That of the oldest backup that the search has passed, if any. It shows an object that has
-                been terminating for longer, so the search need not read the whole recording to rule that out.
+                been terminating for longer, so the search need not read the whole recording to rule that out. A
+                Namespace or a CRD always has such a write.
         """
 
-        def may_begin_earlier(deletion: Deletion) -> bool:
+        def may_begin_earlier(key: bytes) -> bool:
+            deletion = self._deletions[key]
             if deletion.marked_at:
                 return time > deletion.marked_at - _CLOCK_TOLERANCE
-            return base_revision is None or base_revision >= deletion.revision
+            return self._has_contents(key) or base_revision is None or base_revision >= deletion.revision
 
-        unfinished = (deletion for deletion in self._deletions.values() if not deletion.is_complete)
+        unfinished = (key for key, deletion in self._deletions.items() if not deletion.is_complete)
         return not self._found.issuperset(self._references) or any(map(may_begin_earlier, unfinished))
 
     def result(self) -> Deletion | None:

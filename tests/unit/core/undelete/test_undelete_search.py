@@ -46,7 +46,8 @@ def test_namesakes_are_ignored() -> None:
 
 def test_search_ends_at_a_backup_unless_the_object_is_known_to_have_been_terminating() -> None:
     assert search().needs_earlier_writes(at(1), base_revision=1)
-    removed = search((90, SHOP, None))
+    assert search((90, SHOP, None)).needs_earlier_writes(at(1), base_revision=1)
+    removed = search((90, "/registry/clusterroles/x", None), objects=("clusterrole/x",))
     assert [removed.needs_earlier_writes(at(80), base) for base in (None, 90, 89)] == [True, True, False]
     stuck = search((85, SHOP, TERMINATING), (90, SHOP, None))
     assert [stuck.needs_earlier_writes(at(minute), 80) for minute in (20, 10)] == [True, False]
