@@ -2684,7 +2684,6 @@ spec:
               storage:
                 deletionPolicy: Retain
                 medium: Disk
-                size: 8Gi
               tls:
                 caDuration: 87600h
                 caRenewBefore: 8760h
@@ -5054,7 +5053,6 @@ spec:
                 default:
                   deletionPolicy: Retain
                   medium: Disk
-                  size: 8Gi
                 description: Storage for each member.
                 properties:
                   deletionPolicy:
@@ -5067,7 +5065,7 @@ spec:
                       deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept
                       until spec.healing.oldDataRetention expires. When a volume is replaced, Retain keeps the PersistentVolume
                       without its claim. The value at the end of a deletion applies. A deletion with --cascade=orphan
-                      keeps the volumes.'
+                      keeps the volumes, and so does one while an API server that was bound may still run.'
                     enum:
                     - Retain
                     - Delete
@@ -5093,8 +5091,8 @@ spec:
                     anyOf:
                     - type: integer
                     - type: string
-                    default: 8Gi
-                    description: 'Size of each member''s volume.
+                    description: 'Size of each member''s volume. If omitted, a new cluster gets 8Gi, and an existing
+                      one keeps its size.
 
 
                       A larger size expands the volumes. If the StorageClass cannot do that, or if the size is smaller,
@@ -6047,8 +6045,8 @@ spec:
                   can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated,
                   Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused
                   is true. QuorumLost: too few members are running to accept writes. Fenced: a migration has stopped
-                  all writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot
-                  confirm a quorum.'
+                  all writes. Terminating: the cluster is healthy, but its deletion waits. Unavailable: clients
+                  cannot write for another reason. Unknown: the operator cannot confirm a quorum.'
                 enum:
                 - Creating
                 - Ready
@@ -6063,6 +6061,7 @@ spec:
                 - Hibernated
                 - Resuming
                 - Fenced
+                - Terminating
                 - QuorumLost
                 - Unavailable
                 - Unknown
@@ -7349,6 +7348,9 @@ spec:
                 x-kubernetes-validations:
                 - message: must specify objects, namespaces, resources or prefix
                   rule: has(self.prefix) || has(self.objects) || has(self.namespaces) || has(self.resources)
+                - fieldPath: .namespaces
+                  message: must have one entry if objects is set. Undo the deletion in each namespace separately
+                  rule: '!has(self.objects) || !has(self.namespaces) || size(self.namespaces) == 1'
                 - message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: self == oldSelf
               mode:

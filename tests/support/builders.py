@@ -344,7 +344,7 @@ def claim(applied: AppliedCluster, member: str, *, phase: str = "Bound", **annot
     metadata = {"name": f"data-{member}", "namespace": "ns", "labels": n.object_labels("a")}
     inherited = {n.ORIGIN: applied.names.origin, n.STORAGE_REQUEST: storage_request(applied.spec.storage)}
     fields = {**inherited, **(recorded if applied.bootstrapped else {}), **annotations}
-    storage = {"storage": str(applied.spec.storage.size)}
+    storage = {"storage": str(applied.spec.storage.size_or_default)}
     bound = {"volumeName": f"pv-{member}"} if phase == "Bound" else {}
     spec, capacity = {"resources": {"requests": storage}, **bound}, {"capacity": dict(storage)} if bound else {}
     manifest = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}

@@ -63,7 +63,7 @@ def stale_reasons(overview: Overview) -> list[str]:
         reasons.append("The operator cannot reconcile the cluster.")
     if cluster.status.observed_generation != cluster.metadata.generation:
         reasons.append("The operator has not processed the current spec.")
-    if overview.pods is not None and cluster.status.phase in ("Ready", "Degraded", "Paused", "Blocked"):
+    if overview.pods is not None and cluster.status.phase in ("Ready", "Terminating", "Degraded", "Paused", "Blocked"):
         ready = {pod.name for pod in overview.pods if pod.is_ready}
         if unready := [member.name for member in cluster.status.members if member.healthy and member.name not in ready]:
             reasons.append(f"These members are reported as healthy but have no ready pod: {', '.join(unready)}.")

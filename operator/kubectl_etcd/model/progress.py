@@ -45,7 +45,7 @@ def _progressing_message(cluster: EtcdCluster, reason: Reason) -> str | None:
 
 
 def until_ready(cluster: EtcdCluster, *, has_taken_effect: bool = True) -> Progress:
-    if cluster.status.phase != "Ready":
+    if not cluster.status.is_settled:
         return Progress(_describe(cluster))
     if has_taken_effect and _progressing_message(cluster, Reason.RECONCILED) is not None:
         return Progress(_describe(cluster), done=True)

@@ -60,5 +60,7 @@ def test_bound_cluster_survives_orphan_and_foreground_deletion(etcd: Etcd) -> No
     assert etcd.read("kept") == "yes"
     etcd.delete_client_pod()
     delete_binding(etcd)
-    for plural in PROTECTED:
+    for plural in set(PROTECTED) - {"persistentvolumeclaims"}:
         etcd.cluster.wait_until_gone(plural, etcd.namespace, labels=etcd.labels)
+    etcd.wait_event("RetainingVolume", "data-a-0")  # Nothing shows that a manual target has stopped.
+    assert len(live_uids(etcd)) == 1

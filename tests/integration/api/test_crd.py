@@ -82,7 +82,7 @@ def test_crd_is_established_without_warnings(kubectl: Kubectl) -> None:
 def test_an_empty_spec_becomes_a_three_member_cluster(kubectl: Kubectl, created: ClusterFactory) -> None:
     spec = kubectl.read(created())["spec"]
     assert (spec["members"], spec["version"], spec["paused"]) == (3, "3.7.3", False)
-    assert spec["storage"] == {"size": "8Gi", "medium": "Disk", "deletionPolicy": "Retain"}
+    assert spec["storage"] == {"medium": "Disk", "deletionPolicy": "Retain"}
     assert spec["tls"]["peer"] == {"mode": "Managed"}
     assert spec["tls"]["client"] == {"mode": "Managed", "rotationGracePeriod": "5m", "bindingTimeout": "10m"}
     assert spec["options"]["quotaBackendBytes"] == "2Gi"

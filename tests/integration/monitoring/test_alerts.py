@@ -125,6 +125,7 @@ CASES: dict[str, tuple[Series, list[str]]] = {
         ["EtcdDegraded"],
     ),
     "no-space": (OPERATOR | available("False", Reason.NO_SPACE_ALARM), ["EtcdUnavailable"]),
+    "deleted-in-use": (HEALTHY | gauge(gauges.CONDITION, "DeletionBlocked", "True", "InUse"), ["EtcdDeletionPending"]),
     "briefly-fenced": (OPERATOR | available("False", Reason.FENCED, "1x9 stale"), []),
     "fenced": (OPERATOR | available("False", Reason.FENCED), ["EtcdFenced"]),
     "fenced-with-failed-member": (

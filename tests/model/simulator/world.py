@@ -528,7 +528,7 @@ class World:
     def _differs_from_spec(self, claim: Manifest) -> bool:
         storage = self.spec.storage
         has_other_class = storage.storage_class_name not in (None, claim["spec"].get("storageClassName"))
-        return has_other_class or claim_requested_size(claim) != storage.size
+        return has_other_class or storage.size not in (None, claim_requested_size(claim))
 
     def _has_voter_data_in_memory(self, pod: Manifest) -> bool:
         volume = self.kubernetes.nodes.volumes.get(tmpfs_of(pod), Volume())

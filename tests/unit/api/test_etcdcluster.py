@@ -26,7 +26,7 @@ def test_empty_spec_has_production_defaults() -> None:
     spec = EtcdCluster.model_validate(body()).spec
     assert (spec.members, spec.version, spec.paused) == (3, "3.7.3", False)
     assert spec.image.repository == "gcr.io/etcd-development/etcd"
-    assert (spec.storage.size.bytes, spec.storage.deletion_policy) == (8 * 2**30, "Retain")
+    assert (spec.storage.size_or_default.bytes, spec.storage.deletion_policy) == (8 * 2**30, "Retain")
     assert spec.storage.storage_class_name is None
     assert (spec.tls.peer.mode, spec.tls.client.mode) == ("Managed", "Managed")
     assert spec.tls.renew_before < spec.tls.certificate_duration

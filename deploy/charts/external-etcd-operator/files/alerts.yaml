@@ -55,6 +55,22 @@ groups:
         EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} is unavailable ({{ $labels.reason }}).
         Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  - alert: EtcdDeletionPending
+    expr: |
+      last_over_time((
+        group by (etcd_namespace, etcd_cluster) (
+          external_etcd_operator_cluster_condition{condition="DeletionBlocked", status="True"}
+        )
+      )[2m:30s])
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: An etcd cluster was deleted while an API server uses it.
+      description: >-
+        EtcdCluster {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} stops when its last binding is removed.
+        Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
+
   # A migration fences its target only briefly. A source stays fenced until it is deleted or hibernated.
   - alert: EtcdFenced
     expr: |

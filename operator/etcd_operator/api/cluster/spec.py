@@ -123,14 +123,17 @@ class ImageSpec(ApiModel):
 class StorageSpec(ApiModel):
     """Storage for each member."""
 
-    size: Annotated[
-        Quantity,
-        Rule(
-            at_least("128Mi"),
-            "must be a quantity of at least 128Mi, such as 8Gi: etcd preallocates two 64 MB write-ahead log files",
-        ),
-    ] = Quantity("8Gi")
-    """Size of each member's volume.
+    size: (
+        Annotated[
+            Quantity,
+            Rule(
+                at_least("128Mi"),
+                "must be a quantity of at least 128Mi, such as 8Gi: etcd preallocates two 64 MB write-ahead log files",
+            ),
+        ]
+        | None
+    ) = None
+    """Size of each member's volume. If omitted, a new cluster gets 8Gi, and an existing one keeps its size.
 
     A larger size expands the volumes. If the StorageClass cannot do that, or if the size is smaller, the operator
     replaces the members one at a time with new volumes, which requires at least three members.
@@ -163,8 +166,14 @@ class StorageSpec(ApiModel):
     Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After
     a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires.
     When a volume is replaced, Retain keeps the PersistentVolume without its claim.
-    The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes.
+    The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes, and so does one
+    while an API server that was bound may still run.
     """
+
+    @property
+    def size_or_default(self) -> Quantity:
+        """The size for a new cluster. The CRD has no default, because an existing cluster keeps its volumes."""
+        return self.size or Quantity("8Gi")
 
 
 _MEMBERS_RULES = (

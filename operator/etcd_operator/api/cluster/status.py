@@ -32,6 +32,7 @@ ClusterPhase = Literal[
     "Hibernated",
     "Resuming",
     "Fenced",
+    "Terminating",
     "QuorumLost",
     "Unavailable",
     "Unknown",
@@ -198,7 +199,7 @@ class EtcdClusterStatus(ResourceStatus):
     Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec.
     Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation.
     Paused: spec.paused is true. QuorumLost: too few members are running to accept writes.
-    Fenced: a migration has stopped all writes.
+    Fenced: a migration has stopped all writes. Terminating: the cluster is healthy, but its deletion waits.
     Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
     """
     message: LongText | None = None
@@ -287,3 +288,8 @@ class EtcdClusterStatus(ResourceStatus):
         """Whether clients cannot write because of a hibernation. False while a requested hibernation is refused."""
         is_available = any(entry.type == "Available" and entry.status == "True" for entry in self.conditions)
         return self.phase in ("Hibernating", "Hibernated", "Resuming") and not is_available
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the cluster is healthy and matches its spec. Unlike Ready, that includes one whose deletion waits."""
+        return self.phase in ("Ready", "Terminating")

@@ -147,7 +147,7 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
     progress = observed.progress
     if progress is None or (progress.phase == "Completed" and observed.restore.spec.rollback):
         cluster = observed.cluster
-        obstacle = cluster.status.message if cluster and cluster.status.phase != "Ready" else None
+        obstacle = cluster.status.message if cluster and not cluster.status.is_settled else None
         return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
     message, spec = sentences(progress.message), observed.restore.spec
     if (

@@ -49,9 +49,13 @@ def parse_owner_role(role: str, cluster_namespace: str) -> PrefixOwner | None:
 
 def describe_handover(identity: BindingIdentity, cluster_namespace: str, cluster: str) -> str:
     """Explain that a binding's prefix has another owner. Tenants read this, so it does not name that owner."""
-    role = owner_role(PrefixOwner(prefix=identity.key_prefix, namespace=identity.namespace), cluster_namespace)
+    owner = PrefixOwner(prefix=identity.key_prefix, namespace=identity.namespace)
     return (
         f"Keys under the prefix {identity.prefix} belong to another namespace. Recreate the binding with another "
-        "spec.prefix. To hand over those keys instead, the owner of the EtcdCluster can run "
-        f"'kubectl etcd ctl {cluster} -n {cluster_namespace} -- role add {role}'."
+        "spec.prefix. To hand over those keys instead, the owner of the EtcdCluster can revoke their current "
+        f"user or client, and then run '{handover_command(owner, cluster_namespace, cluster)}'."
     )
+
+
+def handover_command(owner: PrefixOwner, cluster_namespace: str, cluster: str) -> str:
+    return f"kubectl etcd ctl {cluster} -n {cluster_namespace} -- role add {owner_role(owner, cluster_namespace)}"

@@ -188,6 +188,61 @@ def test_binding_does_not_inherit_the_prefix_of_a_removed_client(world: World) -
     assert refusal(world, second)
 
 
+def use_prefix(world: World, holder: str, prefix: str, clients: list[Manifest]) -> str:
+    """Add a client, or a binding in the namespace `holder`. Return its etcd user."""
+    if holder == "client":
+        clients.append(client("app", f"{prefix}/"))
+    user = "app" if holder == "client" else bind(world, holder, prefix, holder).user
+    world.apply(controlled(*clients, access=TENANTS))
+    run(world, 25)
+    return user
+
+
+@pytest.mark.parametrize(("prefix", "later_prefix"), [("/web", "/web"), ("/web", "/web/a"), ("/web/a", "/web")])
+@pytest.mark.parametrize("has_left", [True, False])
+@pytest.mark.parametrize(
+    ("first", "second"), [("red", "client"), ("client", "red"), ("red", "ns"), ("ns", "red"), ("red", "blue")]
+)
+@pytest.mark.sampled(every=7)
+def test_two_namespaces_never_write_under_one_prefix(
+    world: World, first: str, second: str, has_left: bool, prefix: str, later_prefix: str
+) -> None:
+    clients: list[Manifest] = []
+    assert allows(world, use_prefix(world, first, prefix, clients), "/web/a/key")
+    if has_left and first != "client":
+        world.delete("ApiServerBinding", first)
+    user = use_prefix(world, second, later_prefix, [] if has_left else clients)
+    assert not allows(world, user, "/web/a/key")
+    assert (condition(world, "Ready")["status"] == "False") == (second == "client")
+
+
+def test_client_keeps_its_other_prefixes_and_gets_a_tenants_only_by_a_handover(world: World) -> None:
+    first = start_first_tenant(world)
+    both = {"name": "web", "permissions": [*WEB["permissions"], *client("web", "/shared/a")["permissions"]]}
+    world.apply(controlled(both, access=TENANTS))
+    run(world, 15)
+    handover = AuthChange(
+        Action.ADD_ROLE, role=condition(world, "Ready")["message"].partition("role add ")[2].rstrip("'.")
+    )
+    by_hand(world, handover)  # The tenant still has its user.
+    for access in (TENANTS, ONLY_BLUE):
+        world.apply(controlled(both, access=access))
+        for _ in range(15):
+            run(world, 1)
+            run_until(world, lambda: bool(world.etcd.leaders))  # Revoking the tenant's user restarts the member.
+            assert (allows(world, "web", "/web/a"), allows(world, "web", "/shared/a")) == (True, False)
+    by_hand(world, handover)
+    run_until(world, lambda: allows(world, "web", "/shared/a"))
+    apply(world, both, access=TENANTS)
+    assert owners(world) == {"/shared/": "ns", "/web/": "ns"}
+    assert refusal(world, first)
+
+
+def test_client_reserves_its_prefix_before_access_control_is_enabled(world: World) -> None:
+    apply(world, WEB, access=TENANTS, enabled=False)
+    assert owners(world) == {"/web/": "ns"}
+
+
 def test_keys_of_an_unknown_writer_belong_to_the_namespace_of_the_cluster(world: World) -> None:
     apply(world, access=TENANTS)
     commit(world, "put /old/secrets/a")

@@ -7,7 +7,9 @@ import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.controller.finalizer import REBIND_GRACE_SECONDS
+from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, is_record
 from etcd_operator.core.kube.names import CLUSTER_ID, GROUP
+from etcd_operator.core.kube.views import KubeObject
 from model.scenarios.builders import condition, fault_at_any_write, run, spec, steady_cluster
 from model.scenarios.builders_access import bind
 from model.simulator.operator import Fault
@@ -26,6 +28,11 @@ NAMESPACE_TERMINATING = Forbidden(
 def bound_cluster(namespace: str = "ns", members: int = 1, **fields: Any) -> World:
     world = steady_cluster(members=members, storage=DELETE, **fields)
     bind(world, "api", "/registry", namespace, arguments=ARGUMENTS, etcdClusterID=world.cluster_id)
+    # The binding's controller would write this record. The Deployment does not exist, so the API server has stopped.
+    stopped = ApiServer(
+        namespace=namespace, cluster=("ns", "a"), kind="deployment", name="api", container="api", prefix="/registry"
+    )
+    world.store.create(ServedData(api_server=stopped, cluster_id=world.cluster_id).to_config_map())
     world.settle()
     return world
 
@@ -45,7 +52,8 @@ def live_uids(world: World, *kinds: str) -> set[str]:
 
 
 def remaining_kinds(world: World) -> set[str]:
-    return {item["kind"] for item in world.store.all()} - {"Node", "PersistentVolume", "ApiServerBinding"}
+    kinds = {item["kind"] for item in world.store.all() if not is_record(KubeObject(item))}
+    return kinds - {"Node", "PersistentVolume", "ApiServerBinding"}
 
 
 def run_past_grace_period(world: World) -> None:

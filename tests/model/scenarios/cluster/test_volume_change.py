@@ -35,6 +35,50 @@ def test_all_members_move_to_the_new_volumes(storage: dict[str, Any], policy: st
     assert len(world.kubernetes.nodes.retained_volumes) == (3 if policy == "Retain" else 0)
 
 
+@pytest.mark.parametrize("size", ["32Gi", "6Gi"])
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_omitted_size_keeps_the_volumes_and_applies_to_new_members(size: str, is_recreated: bool) -> None:
+    world = steady_cluster(storage={"size": size})
+    before = claim_uids(world)
+    if is_recreated:
+        world.delete("EtcdCluster", "a")
+        run(world, 10)
+    world.apply(spec(5))
+    world.settle()
+    assert before.items() < claim_uids(world).items()
+    assert {claim["spec"]["resources"]["requests"]["storage"] for claim in world.store.all(CLAIM)} == {size}
+    assert condition(world, "Ready")["status"] == "True"
+
+
+def test_omitted_size_cancels_a_reduction() -> None:
+    world = steady_cluster(storage={"size": "32Gi"})
+    world.apply(spec(storage={"size": "4Gi"}))
+    run_until(world, lambda: len(world.membership.voters) == 2)
+    world.apply(spec())
+    world.settle()
+    world.apply(spec(5))
+    world.settle()
+    assert {claim["spec"]["resources"]["requests"]["storage"] for claim in world.store.all(CLAIM)} == {"32Gi"}
+
+
+def test_omitted_size_restarts_no_member_in_memory() -> None:
+    world = steady_cluster(storage={"size": "32Gi", "medium": "Memory"})
+    before = member_ids(world)
+    world.apply(spec(storage={"medium": "Memory"}))
+    world.settle()
+    assert (member_ids(world), condition(world, "Ready")["status"]) == (before, "True")
+
+
+def test_member_with_a_slow_disk_moves_first() -> None:
+    world = steady_cluster()
+    before = claim_uids(world)
+    world.etcd.fsync_seconds["a-2"] = 0.2
+    run_until(world, lambda: world.write() and condition(world, "Degraded")["reason"] == "SlowDisk")
+    world.apply(spec(storage=FAST))
+    run_until(world, lambda: claim_uids(world) != before)
+    assert claim_uids(world).get("data-a-2") != before["data-a-2"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail before", "fail after"])
 def test_change_of_the_class_survives_a_fault_at_any_write(fault: Fault) -> None:
@@ -93,7 +137,7 @@ def test_revert_repairs_a_member_whose_new_class_has_stopped_working() -> None:
 
 @pytest.mark.parametrize(
     ("members", "storage", "advice"),
-    [(1, FAST, "spec.members"), (1, {"size": "4Gi"}, "spec.members"), (3, {"size": "1Gi"}, "does not fit")],
+    [(1, FAST, "spec.members"), (1, {"size": "4Gi"}, "spec.members"), (3, {"size": "1400Mi"}, "does not fit")],
 )
 def test_unsafe_change_is_refused_and_can_be_reverted(members: int, storage: dict[str, Any], advice: str) -> None:
     world = steady_cluster(members=members)

@@ -145,15 +145,15 @@ def _rotate_ca(scene: Scene) -> None:
 
 def _change_volumes(scene: Scene) -> None:
     scene.world.store.expandable = scene.chance()
-    gibibytes = scene.spec.storage.size.bytes // 2**30
-    changes = [{"size": f"{gibibytes + 1}Gi"}] * 2 + [{"size": f"{gibibytes - 1}Gi"}]
+    gibibytes = scene.spec.storage.size_or_default.bytes // 2**30
+    changes = [{"size": f"{gibibytes + 1}Gi"}] * 2 + [{"size": f"{gibibytes - 1}Gi"}, {"size": None}]
     scene.edit(storage=scene.random.choice([*changes, {"storageClassName": scene.new_name("class")}]))
 
 
 def _has_other_volume(scene: Scene) -> bool:
     storage = scene.spec.storage
     return any(
-        Quantity(claim["spec"]["resources"]["requests"]["storage"]) != storage.size
+        storage.size not in (None, Quantity(claim["spec"]["resources"]["requests"]["storage"]))
         or storage.storage_class_name not in (None, claim["spec"].get("storageClassName"))
         for claim in scene.world.claims(scene.cluster)
     )

@@ -178,7 +178,7 @@ spec:
                   properties:
                     size:
                       description: |-
-                        Size of each member's volume.
+                        Size of each member's volume. If omitted, a new cluster gets 8Gi, and an existing one keeps its size.
 
                         A larger size expands the volumes. If the StorageClass cannot do that, or if the size is smaller, the operator replaces the members one at a time with new volumes, which requires at least three members.
 
@@ -190,7 +190,6 @@ spec:
                             MB write-ahead log files'
                           rule: '!string(self).matches(''[eE][+-]?[0-9]{3}'') && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity(''128Mi''))
                             >= 0'
-                      default: 8Gi
                       anyOf:
                         - type: integer
                         - type: string
@@ -221,14 +220,13 @@ spec:
                       description: |-
                         What happens to member volumes when the EtcdCluster is deleted or scaled down, or when a volume is replaced.
 
-                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires. When a volume is replaced, Retain keeps the PersistentVolume without its claim. The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes.
+                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires. When a volume is replaced, Retain keeps the PersistentVolume without its claim. The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes, and so does one while an API server that was bound may still run.
                       type: string
                       enum:
                         - Retain
                         - Delete
                       default: Retain
                   default:
-                    size: 8Gi
                     medium: Disk
                     deletionPolicy: Retain
                 resources:
@@ -2748,7 +2746,6 @@ spec:
                   repository: gcr.io/etcd-development/etcd
                   pullPolicy: IfNotPresent
                 storage:
-                  size: 8Gi
                   medium: Disk
                   deletionPolicy: Retain
                 resources:
@@ -2822,7 +2819,7 @@ spec:
                   description: |-
                     State of the cluster in one word. The Available condition reports whether clients can write.
 
-                    Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec. Scaling: members are being added, removed or replaced. Updating: another change is being applied. Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused is true. QuorumLost: too few members are running to accept writes. Fenced: a migration has stopped all writes. Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
+                    Creating: the cluster has not been ready yet. Ready: the cluster is healthy and matches its spec. Scaling: members are being added, removed or replaced. Updating: another change is being applied. Restoring: a restore is in progress. Recovering: a quorum recovery is in progress. Degraded: clients can write, but there is a problem. Blocked: the operator cannot apply the spec. Hibernating, Hibernated, Resuming: the pods are stopping, stopped or starting because of spec.hibernation. Paused: spec.paused is true. QuorumLost: too few members are running to accept writes. Fenced: a migration has stopped all writes. Terminating: the cluster is healthy, but its deletion waits. Unavailable: clients cannot write for another reason. Unknown: the operator cannot confirm a quorum.
                   type: string
                   enum:
                     - Creating
@@ -2838,6 +2835,7 @@ spec:
                     - Hibernated
                     - Resuming
                     - Fenced
+                    - Terminating
                     - QuorumLost
                     - Unavailable
                     - Unknown

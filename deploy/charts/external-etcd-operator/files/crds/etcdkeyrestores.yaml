@@ -524,6 +524,9 @@ spec:
                   x-kubernetes-validations:
                     - message: must specify objects, namespaces, resources or prefix
                       rule: has(self.prefix) || has(self.objects) || has(self.namespaces) || has(self.resources)
+                    - fieldPath: .namespaces
+                      message: must have one entry if objects is set. Undo the deletion in each namespace separately
+                      rule: '!has(self.objects) || !has(self.namespaces) || size(self.namespaces) == 1'
                     - message: 'is immutable: delete this EtcdKeyRestore and create another'
                       rule: self == oldSelf
                   properties:

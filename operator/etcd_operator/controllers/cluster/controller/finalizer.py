@@ -1,7 +1,8 @@
 """Finishes the deletion of an EtcdCluster. `operations.deletion` explains how a cluster is prepared for it.
 
-The first finalizer waits until no binding uses the cluster, and then applies `spec.storage.deletionPolicy`. It never
-waits in a terminating namespace. Nothing here parses the spec or contacts a member.
+The first finalizer waits until no binding uses the cluster, and then applies `spec.storage.deletionPolicy`. It keeps
+the volumes of an API server that may still run, and never waits in a terminating namespace.
+Nothing here parses the spec or contacts a member.
 
 The second finalizer deletes the client Secrets in other namespaces. If that keeps failing for a minute, the operator
 emits an event and removes the finalizer anyway. A Secret also counts as deleted if it or its namespace does not exist,
@@ -20,14 +21,17 @@ from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, Le
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, CONFIGMAPS, ETCDCLUSTERS, SECRETS
 from etcd_operator.controllers.cluster.observe.bindings import accepted_bindings, list_bindings
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
+from etcd_operator.controllers.cluster.observe.served_data import read_former_uses
 from etcd_operator.controllers.cluster.state.deletion import (
     has_delete_policy,
     is_deleted_with_cluster,
+    lineage_of,
     orphan_witnesses,
     was_orphaned,
 )
 from etcd_operator.controllers.cluster.state.observation import NamespacedName
 from etcd_operator.controllers.cluster.state.ownership import CLAIM, belongs_to_cluster
+from etcd_operator.controllers.cluster.state.served_data import describe_remaining_use
 from etcd_operator.core.kube.names import (
     CLIENT_COPIES_FINALIZER,
     CLIENT_UID,
@@ -54,12 +58,13 @@ class ClusterFinalizer:
         self._kube = context.kube
         self._cache = context.cache
         self._events = context.events
-        self._watch_namespaces = context.settings.watch_namespaces
+        self._settings = context.settings
         self._domain = context.settings.cluster_domain or cluster_domain()
 
     async def must_wait(self, raw: Manifest) -> bool:
         """Whether a binding still uses the deleted EtcdCluster, and its namespace is not terminating."""
-        if not accepted_bindings(await list_bindings(self._cache, self._watch_namespaces, raw, refresh=True), raw):
+        bindings = await list_bindings(self._cache, self._settings.watch_namespaces, raw, refresh=True)
+        if not accepted_bindings(bindings, raw):
             return False
         # A terminating namespace deletes the in-use ConfigMap. While it exists, there is no need to ask.
         namespace = raw["metadata"]["namespace"]
@@ -72,7 +77,10 @@ class ClusterFinalizer:
         return in_use is not None and not KubeObject(in_use).is_terminating
 
     async def finalize(self, raw: Manifest) -> None:
-        """Delete what the garbage collector does not, and remove the finalizer. Raises `KubeError`."""
+        """Delete what the garbage collector does not, and remove the finalizer. Raises `KubeError`.
+
+        If the volumes must be kept, this call only changes the policy, and the next one continues.
+        """
         cluster = KubeObject(raw)
         names = self._names(cluster)
         objects = await self._read(cluster, [*orphan_witnesses(names), ("ConfigMap", names.in_use)])
@@ -81,15 +89,42 @@ class ClusterFinalizer:
             message = "The volumes are kept, because the cluster's objects have no owner, as after --cascade=orphan."
             self._events.emit(raw, "Normal", "RetainingVolume", message)
         elif has_delete_policy(cluster):
+            if cause := await self._describe_remaining_use(cluster):
+                await self._retain_data(cluster, cause)
+                return
             await self._delete_data(cluster, objects)
         # After an orphan deletion, the in-use ConfigMap stays. It keeps the objects that the operator adopted again.
         if not is_orphaned:
             await self._delete(live for live in objects if live.name == names.in_use)
         await _remove_finalizer(self._kube, raw, CLUSTER_FINALIZER)
 
-    async def _delete_data(self, cluster: KubeObject, objects: list[KubeObject]) -> None:
+    async def _describe_remaining_use(self, cluster: KubeObject) -> str | None:
         names = self._names(cluster)
-        claims = await self._read(cluster, [(CLAIM, names.claim(member)) for member in names.members(MAX_MEMBERS)])
+        has_waited = cluster.condition("DeletionBlocked").status == "True" or await self.was_in_use(cluster.raw)
+        uses = await read_former_uses(self._kube, self._settings, cluster.raw, names)
+        cause = describe_remaining_use(uses, names, lineage_of(cluster), has_waited=has_waited)
+        # Nothing can keep the claims of a terminating namespace.
+        return cause if cause and not await is_namespace_terminating(self._kube, names.namespace) else None
+
+    async def _retain_data(self, cluster: KubeObject, cause: str) -> None:
+        """Record the decision in the spec, so that no later attempt deletes the claims."""
+        claims = ", ".join(claim.name for claim in await self._read_claims(cluster))
+        if claims:
+            message = (
+                f"The claims {claims} are kept, because {cause}. To serve the data again, apply the EtcdCluster. "
+                "Otherwise, delete the claims."
+            )
+            self._events.emit(cluster.raw, "Warning", "RetainingVolume", message)
+        guard = {"resourceVersion": cluster.metadata["resourceVersion"]}
+        change = {"metadata": guard, "spec": {"storage": {"deletionPolicy": "Retain"}}}
+        await self._kube.patch(ETCDCLUSTERS, cluster.namespace, cluster.name, change)
+
+    async def _read_claims(self, cluster: KubeObject) -> list[KubeObject]:
+        names = self._names(cluster)
+        return await self._read(cluster, [(CLAIM, names.claim(member)) for member in names.members(MAX_MEMBERS)])
+
+    async def _delete_data(self, cluster: KubeObject, objects: list[KubeObject]) -> None:
+        names, claims = self._names(cluster), await self._read_claims(cluster)
         current = await self._kube.get(ETCDCLUSTERS, names.namespace, names.name)
         if current is None or current["metadata"]["resourceVersion"] != cluster.metadata["resourceVersion"]:
             raise Conflict(status=409, reason="Conflict", message="the EtcdCluster changed during its deletion")

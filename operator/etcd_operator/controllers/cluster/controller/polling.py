@@ -35,6 +35,7 @@ BLOCKED_POLL_SECONDS = 5.0
 WAITING_BACKOFF_FACTOR, BLOCKED_BACKOFF_FACTOR = 0.1, 1.0
 #: The longest delay for a running cluster that needs repair, and for other clusters that are not in steady state.
 MAX_IMPAIRED_POLL_SECONDS, MAX_POLL_SECONDS = 30.0, 120.0
+_STEADY_PHASES = ("Ready", "Terminating", "Paused", "Hibernated", "Fenced")
 
 #: The intervals in steady state grow with the number of clusters, which bounds the total CPU time of each activity.
 MIN_EVALUATION_SECONDS, EVALUATION_SECONDS_PER_CLUSTER = 10.0, 1.2
@@ -86,7 +87,7 @@ def schedule_polls(
     elif _is_blocked(state, plan, status, has_rejections=has_rejections):
         delay = min(jitter * max(BLOCKED_POLL_SECONDS, BLOCKED_BACKOFF_FACTOR * idle_seconds), max_delay)
         priority = Priority.BACKGROUND
-    elif status.phase in ("Ready", "Paused", "Hibernated", "Fenced") and not _has_unfinished_work(state, plan):
+    elif status.phase in _STEADY_PHASES and not _has_unfinished_work(state, plan):
         delay = jitter * steady_delay
         priority = Priority.BACKGROUND
     else:

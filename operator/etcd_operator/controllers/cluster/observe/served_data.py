@@ -45,8 +45,7 @@ async def read_api_server_uses(
     without_records = ApiServerUses(bootstraps=bootstraps, marker_namespace=settings.lease_namespace)
     if is_other_data_accepted(inventory.cluster):
         return without_records
-    marked = {tenant for config_map in markers or () if (tenant := marked_tenant(config_map))}
-    former_tenants = sorted(filter(_OBJECT_NAME.fullmatch, marked.difference(namespaces)))
+    former_tenants = [tenant for tenant in _marked_tenants(markers) if tenant not in namespaces]
     tenants = (*namespaces, *former_tenants[:MAX_FORMER_TENANTS])
     lists = await asyncio.gather(*(_list_config_maps(reader, namespace, names) for namespace in tenants))
     bindings = await list_bindings(cache, settings.watch_namespaces, inventory.raw, refresh=refresh)
@@ -64,6 +63,30 @@ async def read_api_server_uses(
     required = {settings.lease_namespace: markers, **dict(zip(tenants, lists, strict=True))}
     unreadable = tuple(namespace for namespace, listed in required.items() if listed is None)
     return replace(without_records, items=tuple(uses), unreadable_namespaces=unreadable)
+
+
+async def read_former_uses(kube: Kube, settings: Settings, raw: Manifest, names: Names) -> ApiServerUses:
+    """Read the records of the API servers that have used a deleted EtcdCluster. Raises `KubeError`.
+
+    A tenant whose records are gone counts as unreadable, because a kubeadm control plane outlives that namespace.
+    """
+    markers = await _list_config_maps(kube, settings.lease_namespace, names)
+    marked = _marked_tenants(markers)
+    unknown = [settings.lease_namespace] if markers is None else []
+    uses = []
+    for namespace in dict.fromkeys((*binding_namespaces(raw, settings.watch_namespaces), *marked[:MAX_FORMER_TENANTS])):
+        listed = await _list_config_maps(kube, namespace, names)
+        records = [ServedData.from_config_map(item) for item in listed or () if is_record(item)]
+        uses += [ApiServerUse(served=served, has_binding=False) for served in records]
+        if listed is None or (namespace in marked and not records):
+            unknown.append(namespace)
+    uses[:MAX_WORKLOAD_READS] = await asyncio.gather(*(_with_workload(kube, use) for use in uses[:MAX_WORKLOAD_READS]))
+    return ApiServerUses(items=tuple(uses), unreadable_namespaces=tuple(unknown))
+
+
+def _marked_tenants(markers: list[KubeObject] | None) -> list[str]:
+    marked = {tenant for config_map in markers or () if (tenant := marked_tenant(config_map))}
+    return sorted(filter(_OBJECT_NAME.fullmatch, marked))
 
 
 async def _list_config_maps(reader: Reader, namespace: str, names: Names) -> list[KubeObject] | None:

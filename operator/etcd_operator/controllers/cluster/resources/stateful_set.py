@@ -200,7 +200,7 @@ def _volumes(applied: AppliedCluster) -> list[Manifest]:
     names = applied.names
     volumes: list[Manifest] = [{"name": "config", "configMap": {"name": names.config_map}}]
     if applied.in_memory:
-        tmpfs = {"medium": "Memory", "sizeLimit": str(applied.spec.storage.size)}
+        tmpfs = {"medium": "Memory", "sizeLimit": str(applied.spec.storage.size_or_default)}
         volumes.append({"name": "data", "emptyDir": tmpfs})
     if applied.client_tls:
         volumes.append({"name": "server", "secret": {"secretName": names.server_certificate}})
@@ -211,11 +211,14 @@ def _volumes(applied: AppliedCluster) -> list[Manifest]:
 
 def storage_request(storage: StorageSpec) -> str:
     """Return the value of the annotation `STORAGE_REQUEST`. The size is in bytes, so its notation does not matter."""
-    return f"{storage.size.bytes}/{storage.storage_class_name or ''}"
+    return f"{storage.size_or_default.bytes}/{storage.storage_class_name or ''}"
 
 
 def claim_spec(storage: StorageSpec) -> Manifest:
-    spec: Manifest = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": str(storage.size)}}}
+    spec: Manifest = {
+        "accessModes": ["ReadWriteOnce"],
+        "resources": {"requests": {"storage": str(storage.size_or_default)}},
+    }
     if storage.storage_class_name is not None:
         spec["storageClassName"] = storage.storage_class_name
     return spec

@@ -6,10 +6,10 @@ because the API server keeps running and mounts it. The user exists for as long 
 namespace may use the cluster and the prefix (see `prefix_owners`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass
 
-from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess, PrefixOwner
+from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess, KeyPermission, PrefixOwner
 from etcd_operator.controllers.cluster.state.applied.access import (
     is_compaction_disabled,
     is_operator_user,
@@ -20,7 +20,14 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.prefix_owners import MAX_PREFIX_OWNERS, owner_changes, prefix_owners
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, trusted_bundle
 from etcd_operator.core.apiserver.identity import BindingIdentity
-from etcd_operator.core.apiserver.prefixes import belongs_to_others, describe_handover, is_owner, overlaps
+from etcd_operator.core.apiserver.prefixes import (
+    belongs_to_others,
+    describe_handover,
+    handover_command,
+    is_owner,
+    other_owners,
+    overlaps,
+)
 from etcd_operator.core.etcd.auth import (
     OWNER_ROLE_PREFIX,
     Access,
@@ -35,7 +42,7 @@ from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.options import minor_number, version_number
 from etcd_operator.core.kube.names import SERVING_LABEL
 from etcd_operator.core.pki.inspection import ca_bundle_digest
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import list_names, sentences
 
 #: Tenants can create any number of bindings. Each identity costs a Secret and an entry in the status.
 MAX_BINDING_USERS = 200
@@ -77,12 +84,12 @@ def requested_users(state: ClusterState) -> list[User]:
 
 
 def _client_users(state: ClusterState) -> list[User]:
-    refused = refused_clients(state)
+    refused, withheld = refused_clients(state), _withheld_prefixes(state)
     clients = (client for client in clients_by_name(state).values() if client.permissions)
-    return [_client_user(state, client, is_refused=client.name in refused) for client in clients]
+    return [_client_user(state, client, withheld, is_refused=client.name in refused) for client in clients]
 
 
-def _client_user(state: ClusterState, client: ClientAccess, *, is_refused: bool) -> User:
+def _client_user(state: ClusterState, client: ClientAccess, withheld: Set[str], *, is_refused: bool) -> User:
     refusal = ""
     if is_refused:
         refusal = (
@@ -90,9 +97,45 @@ def _client_user(state: ClusterState, client: ClientAccess, *, is_refused: bool)
             "did not create it. Any earlier certificate with that name has the access of this user. Delete the user, "
             "or set the client's permissions to [] to keep managing it yourself."
         )
-    permissions = (Permission.for_prefix(item.prefix, _ACCESS[item.access]) for item in client.permissions or ())
+    granted = (item for item in client.permissions or () if not (_claims_prefix(item) and item.prefix in withheld))
+    permissions = (Permission.for_prefix(item.prefix, _ACCESS[item.access]) for item in granted)
     secret = state.applied.names.client_secret(client.name)
     return User(name=client.name, secret=secret, permissions=frozenset(permissions), refusal=refusal)
+
+
+def _withheld_prefixes(state: ClusterState) -> set[str]:
+    """Return the clients' prefixes with keys that another namespace owns, or can still read despite a handover.
+
+    Only these permissions are withheld, so that a client keeps working with its other prefixes.
+    """
+    if not (prefixes := _prefixes_of_clients(state)):
+        return set()
+    owners, namespace = prefix_owners(state.observed), state.applied.names.namespace
+    in_use = [
+        identity.key_prefix
+        for identity in allowed_identities(state)
+        if identity.namespace != namespace and not belongs_to_others(owners, identity.namespace, identity.key_prefix)
+    ]
+    return {
+        prefix
+        for prefix in prefixes
+        if belongs_to_others(owners, namespace, prefix) or any(overlaps(other, prefix) for other in in_use)
+    }
+
+
+def _describe_withheld_prefixes(state: ClusterState) -> str | None:
+    withheld, names = sorted(_withheld_prefixes(state)), state.applied.names
+    if not withheld or not state.applied.wants_access_control:
+        return None
+    # A handover deletes the previous owner's entry, so it must cover all of that.
+    others = other_owners(prefix_owners(state.observed), names.namespace, withheld[0])
+    widest = min((withheld[0], *(owner.prefix for owner in others)), key=len)
+    command = handover_command(PrefixOwner(prefix=widest, namespace=names.namespace), names.namespace, names.name)
+    return (
+        f"The ReadWrite permission for {list_names(withheld)} in spec.clients is not granted, because keys under it "
+        f"belong to another namespace (see status.keyPrefixes). Choose another prefix. To take over {widest} instead, "
+        f"revoke that namespace's user, and then run '{command}'."
+    )
 
 
 def _binding_users(state: ClusterState) -> Iterator[User]:
@@ -109,8 +152,11 @@ def _binding_users(state: ClusterState) -> Iterator[User]:
         yield _binding_user(state, identity, is_retained=is_retained, refusal=refusal)
     new = existing.difference(stored)
     candidates = [binding for binding in bindings or () if binding.identity in new]
+    of_clients = _granted_prefixes(state) if candidates else []
     for binding in candidates[:MAX_BINDING_USERS]:
-        refusal = _binding_refusal(state, binding.identity, accepted, has_reservation=binding.has_reservation)
+        refusal = _binding_refusal(
+            state, binding.identity, accepted, of_clients, has_reservation=binding.has_reservation
+        )
         refusal = refusal or _ownership_refusal(
             state, owners, binding.identity, has_reservation=binding.has_reservation
         )
@@ -139,7 +185,12 @@ def _binding_user(
 
 
 def _binding_refusal(
-    state: ClusterState, identity: BindingIdentity, accepted: Sequence[BindingIdentity], *, has_reservation: bool
+    state: ClusterState,
+    identity: BindingIdentity,
+    accepted: Sequence[BindingIdentity],
+    of_clients: Sequence[str],
+    *,
+    has_reservation: bool,
 ) -> str:
     """Return why a binding gets no user, or "" if it gets one.
 
@@ -155,7 +206,7 @@ def _binding_refusal(
         )
     taken = [other.key_prefix for other in accepted if other.namespace != identity.namespace]
     if identity.namespace != state.applied.names.namespace and not has_reservation:
-        taken += _prefixes_of_clients(state)
+        taken += of_clients
     if any(overlaps(prefix, identity.key_prefix) for prefix in taken):
         return (
             f"Another etcd user has keys that overlap with the prefix {identity.prefix}. Recreate the binding with "
@@ -200,15 +251,22 @@ def _has_access(state: ClusterState, identity: BindingIdentity, *, has_reservati
 def pending_owner_changes(state: ClusterState) -> list[AuthChange]:
     """Return the requests that record the owners of prefixes. Without access control, nothing waits for them."""
     observed = state.observed
+    is_shared = observed.cluster.spec.access.binding_namespaces or any(
+        owner.namespace != observed.names.namespace for owner in prefix_owners(observed)
+    )
+    of_clients = _granted_prefixes(state) if is_shared else []
     if not state.applied.wants_access_control:
         reserving = [binding.identity for binding in observed.bindings or () if binding.has_reservation]
-        return owner_changes(observed, reserving[:MAX_BINDING_USERS], ())
+        return owner_changes(observed, reserving[:MAX_BINDING_USERS], of_clients)
     users = [user.identity for user in _binding_users(state) if user.identity and not user.refusal]
     # Recording the refused prefixes keeps them refused if their keys are deleted or access control is disabled.
     reserved = [prefix for prefix, count in observed.key_counts.items() if count]
-    if observed.cluster.spec.access.binding_namespaces:
-        reserved += _prefixes_of_clients(state)
-    return owner_changes(observed, users, reserved)
+    return owner_changes(observed, users, [*reserved, *of_clients])
+
+
+def _granted_prefixes(state: ClusterState) -> list[str]:
+    withheld = _withheld_prefixes(state)
+    return [prefix for prefix in _prefixes_of_clients(state) if prefix not in withheld]
 
 
 def _prefixes_of_clients(state: ClusterState) -> list[str]:
@@ -216,8 +274,12 @@ def _prefixes_of_clients(state: ClusterState) -> list[str]:
         permission.prefix
         for client in state.observed.cluster.spec.clients
         for permission in client.permissions or ()
-        if permission.access == "ReadWrite" and permission.prefix not in _ADMINISTRATIVE_PREFIXES
+        if _claims_prefix(permission)
     ]
+
+
+def _claims_prefix(permission: KeyPermission) -> bool:
+    return permission.access == "ReadWrite" and permission.prefix not in _ADMINISTRATIVE_PREFIXES
 
 
 def owned_users(state: ClusterState, store: AuthStore) -> set[str]:
@@ -333,7 +395,8 @@ def access_control_problem(state: ClusterState) -> str | None:
         return sentences("Access control is not enabled.", blocker)
     if error is not None and error.kind in (ErrorKind.AUTH, ErrorKind.OTHER):
         return f"Cannot read etcd's users and roles: {error.message}. Check them with 'etcdctl role list'."
-    return sentences(*(user.refusal for user in _client_users(state)), _compaction_blocker(state)) or None
+    refusals = (user.refusal for user in _client_users(state))
+    return sentences(*refusals, _describe_withheld_prefixes(state), _compaction_blocker(state)) or None
 
 
 def are_clients_kept_out(state: ClusterState) -> bool:

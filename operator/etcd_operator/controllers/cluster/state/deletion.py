@@ -28,11 +28,15 @@ def is_accepted(binding: KubeObject, cluster: KubeObject) -> bool:
     if binding.is_terminating and n.BINDING_FINALIZER not in binding.metadata.get("finalizers", ()):
         return False
     if served := ServedData.from_status(binding.raw):
-        cluster_id = (cluster.status.get("bootstrap") or {}).get("clusterID", "")
-        return served.is_ancestor_of(lineage(cluster_id, cluster.status.get("restoreHistory") or ()))
+        return served.is_ancestor_of(lineage_of(cluster))
     # A binding that was just applied again has no status yet, although its API server may be running.
     is_undecided = cluster.is_terminating and "phase" not in binding.status
     return is_undecided or bool(binding.status.get("arguments"))
+
+
+def lineage_of(cluster: KubeObject) -> frozenset[str]:
+    cluster_id = (cluster.status.get("bootstrap") or {}).get("clusterID", "")
+    return lineage(cluster_id, cluster.status.get("restoreHistory") or ())
 
 
 def orphan_witnesses(names: n.Names) -> list[tuple[str, str]]:

@@ -5,7 +5,7 @@ describes: in backups and their segments, on retained volumes, and while access 
 when the keys are deleted, because a user can read them at earlier revisions.
 
 The owner of the cluster hands a prefix over by adding that role for another namespace, which requires etcd's root user.
-The previous owner's role is deleted when a binding uses the prefix.
+The previous owner's role is deleted when a binding or a client uses the prefix.
 """
 
 from collections.abc import Iterable
@@ -63,22 +63,19 @@ def owner_changes(observed: Observation, users: Iterable[BindingIdentity], reser
     recorded = _owners_by_role(observed)
     owners = dict(recorded)
 
-    def add(namespace: str, prefix: str) -> None:
-        owner = PrefixOwner(prefix=prefix, namespace=namespace)
-        owners[owner_role(owner, observed.names.namespace)] = owner
-
-    for identity in users:
-        namespace, prefix = identity.namespace, identity.key_prefix
+    def claim(namespace: str, prefix: str, *, has_room: bool = True) -> None:
+        nonlocal owners
         others = other_owners(owners.values(), namespace, prefix)
         if is_owner(owners.values(), namespace, prefix):
             owners = {role: owner for role, owner in owners.items() if owner not in others}
-        elif not others:
-            add(namespace, prefix)
-    namespace = observed.names.namespace
+        elif has_room and not others:
+            owner = PrefixOwner(prefix=prefix, namespace=namespace)
+            owners[owner_role(owner, observed.names.namespace)] = owner
+
+    for identity in users:
+        claim(identity.namespace, identity.key_prefix)
     for prefix in reserved:
-        is_decided = is_owner(owners.values(), namespace, prefix) or other_owners(owners.values(), namespace, prefix)
-        if not is_decided and len(owners) < MAX_PREFIX_OWNERS:
-            add(namespace, prefix)
+        claim(observed.names.namespace, prefix, has_room=len(owners) < MAX_PREFIX_OWNERS)
     return [
         *(AuthChange(Action.ADD_ROLE, role=role) for role in owners if role not in recorded),
         *(AuthChange(Action.DELETE_ROLE, role=role) for role in recorded if role not in owners),

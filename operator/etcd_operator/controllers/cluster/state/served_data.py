@@ -4,12 +4,13 @@ With a provided CA, an issuer or without TLS, those API servers would reconnect 
 their bindings refuse the cluster. `core.apiserver.served_data` explains the records.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
+from dataclasses import replace
 from itertools import chain
 from urllib.parse import urlsplit
 
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
-from etcd_operator.controllers.cluster.state.observation import ApiServerUse, Observation
+from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
 from etcd_operator.core.apiserver.overrides import container_overrides
@@ -94,6 +95,34 @@ def _describe_refusal(
         None if all(use.has_binding for use in refused) else _OUTDATED_RECORD_HINT,
         describe_consent(observed.cluster),
     )
+
+
+def describe_remaining_use(uses: ApiServerUses, names: Names, ancestors: Set[str], *, has_waited: bool) -> str | None:
+    """Return why the volumes of a deleted cluster must be kept despite its policy, or `None` if they may be deleted.
+
+    Args:
+        ancestors: The lineage of the cluster's data.
+        has_waited: A binding delayed the deletion, so a record must exist. Otherwise, the user may have deleted the
+            record to retire its API server.
+    """
+    own = [use for use in uses.items if use.served.is_ancestor_of(ancestors)]
+    if running := [_describe_api_server(use.served) for use in own if _may_be_running(use, names)]:
+        return f"{list_names(running, limit=3)} may still use them"
+    if has_waited and (uses.unreadable_namespaces or not own):
+        namespaces = list_names(uses.unreadable_namespaces or (names.namespace,))
+        return f"no record in namespace {namespaces} shows that its API servers have stopped or moved"
+    return None
+
+
+def _may_be_running(use: ApiServerUse, names: Names) -> bool:
+    """Whether an instance of the API server may run on this cluster now. Only a workload can show that none does."""
+    if use.remaining_pods is not None:
+        pods = tuple(pod for pod in use.remaining_pods if not pod.is_terminating)
+        return _may_connect(replace(use, remaining_pods=pods), names)
+    if use.workload is None:
+        return True
+    has_replicas = use.workload.spec.get("replicas", 1) or use.workload.status.get("replicas", 0)
+    return bool(has_replicas) and _may_connect(use, names)
 
 
 def _describe_api_server(served: ServedData) -> str:

@@ -92,7 +92,9 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     if (waiting := reports.first(ReportKind.WAITING)) and waiting.message not in ready.message:
         ready = replace(ready, message=sentences(ready.message, waiting.message))
     deletion = deletion_condition(state.observed)
-    if deletion:
+    if deletion and phase == "Ready":
+        phase, ready = "Terminating", ConditionState("Ready", "False", deletion.reason, deletion.message)
+    elif deletion:
         ready = replace(ready, message=sentences(ready.message, deletion.message))
     leader = members.leader
     voters = members.voter_count

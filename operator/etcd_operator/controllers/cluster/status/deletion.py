@@ -1,6 +1,7 @@
 """Reports why the deletion of an EtcdCluster waits."""
 
 from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.controllers.cluster.operations.deletion.rules import is_orphaned
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import list_names, sentences
@@ -28,5 +29,13 @@ def deletion_condition(observed: Observation) -> ConditionState | None:
         advice = "The data is in memory, and is lost when the deletion finishes."
     elif storage.deletion_policy == "Delete":
         advice = "To keep the volumes, first set spec.storage.deletionPolicy to Retain."
-    message = sentences("The deletion of the EtcdCluster waits.", *causes, advice)
+    names = observed.names
+    undo = (
+        f"If the deletion is a mistake, run 'kubectl delete etcd {names.name} -n {names.namespace} --cascade=orphan "
+        "--wait=false'. The members then keep running when it finishes."
+    )
+    if is_orphaned(observed):
+        advice = "The members and their volumes remain when it finishes."
+        undo = "To keep using them, delete the bindings with deletionPolicy Retain, and then apply all objects again."
+    message = sentences("The deletion of the EtcdCluster waits.", *causes, advice, undo)
     return ConditionState("DeletionBlocked", "True", Reason.IN_USE, message)

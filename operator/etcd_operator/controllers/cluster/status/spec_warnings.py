@@ -14,7 +14,7 @@ from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.operations.storage.progress import describe_expired_request
 from etcd_operator.controllers.cluster.resources.secrets import Side, rotate_annotation
 from etcd_operator.controllers.cluster.state.access_control import is_shared_root_trusted
-from etcd_operator.controllers.cluster.state.applied.rendering import customized_paths
+from etcd_operator.controllers.cluster.state.applied.rendering import customized_paths, with_running_size
 from etcd_operator.controllers.cluster.state.applied.upgrade import newest_assigned_spec
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
@@ -36,6 +36,7 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
     if state.problems:
         return None  # The pod template may be malformed. The Progressing condition reports what to correct first.
     spec = state.observed.cluster.spec
+    sized = with_running_size(spec, state.applied.spec)
     ignored = (
         *describe_inactive_fields(spec, customized_paths(spec)),
         *_ignored_permissions(spec),
@@ -51,8 +52,8 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
         Reason.SETTING_IGNORED: sentences(*ignored),
         Reason.SELECTOR_TOO_BROAD: _selector_warning(spec),
         Reason.SIDECAR_NOT_READY: _sidecar_warning(state),
-        Reason.MEMORY_LIMIT_TOO_LOW: _memory_warning(spec),
-        Reason.VOLUME_TOO_SMALL: _volume_warning(spec),
+        Reason.MEMORY_LIMIT_TOO_LOW: _memory_warning(sized),
+        Reason.VOLUME_TOO_SMALL: _volume_warning(sized),
     }
     reason = next((reason for reason, message in warnings.items() if message), None)
     return ConditionState("SpecWarning", "True", reason, sentences(*warnings.values())) if reason else None
@@ -108,7 +109,7 @@ def _sidecar_warning(state: ClusterState) -> str | None:
 
 
 def _volume_warning(spec: EtcdClusterSpec) -> str | None:
-    options, size = spec.options, spec.storage.size
+    options, size = spec.options, spec.storage.size_or_default
     quota, wal_bytes = options.quota_backend_bytes, largest_wal_bytes(options.snapshot_count, options.extra)
     if wal_bytes is None:
         return "The volumes will fill up, because etcd never deletes log files. Remove spec.options.extra.max-wals."
@@ -130,9 +131,9 @@ def _memory_warning(spec: EtcdClusterSpec) -> str | None:
     if "memory" not in limits:
         return None
     limit = Quantity(limits["memory"])
-    if spec.storage.medium == "Memory" and limit <= spec.storage.size:
+    if spec.storage.medium == "Memory" and limit <= (size := spec.storage.size_or_default):
         return (
-            f"The memory limit ({limit}) does not exceed spec.storage.size ({spec.storage.size}). In-memory storage "
+            f"The memory limit ({limit}) does not exceed spec.storage.size ({size}). In-memory storage "
             "counts toward the limit, so etcd can be OOM-killed. Raise spec.resources.limits.memory."
         )
     if spec.storage.medium == "Disk" and limit < quota:

@@ -105,7 +105,8 @@ def _summarize_available(
     if previous.phase == "Resuming" and progressing.reason in (Reason.RECONCILING, Reason.RECONCILED):
         phase = "Resuming"  # The proxies become ready after the members.
     # A Ready cluster stays Ready during routine work, such as renewing a certificate, unless its spec has changed.
-    was_ready = previous.phase == "Ready" and previous.observed_generation == state.observed.cluster.metadata.generation
+    has_same_spec = previous.observed_generation == state.observed.cluster.metadata.generation
+    was_ready = previous.is_settled and has_same_spec
     routine = reports.first(ReportKind.ROUTINE)
     if was_ready and routine and progressing.reason in (routine.reason, Reason.RECONCILING, Reason.RECONCILED):
         note = f"The cluster matches its spec. {routine.message}"

@@ -147,10 +147,11 @@ def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Prob
         )
         yield _problem(MigrationReason.TARGET_UNSUITABLE, message, advice)
     needed_bytes = required_bytes(facts.size_bytes)
-    if needed_bytes > cluster.spec.storage.size.bytes:
+    if needed_bytes > cluster.spec.storage.size_or_default.bytes:
+        volume = f"has {cluster.spec.storage.size}. Increase" if cluster.spec.storage.size else "names no size. Set"
         message = (
             f"Restoring {size} needs about {Quantity.from_bytes(needed_bytes)} on each volume, and EtcdCluster "
-            f"{name} has {cluster.spec.storage.size}. Increase its spec.storage.size."
+            f"{name} {volume} its spec.storage.size."
         )
         yield _problem(MigrationReason.TARGET_UNSUITABLE, message, advice)
     if facts.auth_enabled and cluster.spec.tls.client.mode == "Disabled":

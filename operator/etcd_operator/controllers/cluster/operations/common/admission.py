@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from etcd_operator.controllers.cluster.operations.common.steps import Check, CheckDeletion, CheckReplacement, Plan
 from etcd_operator.controllers.cluster.resources.stateful_set import claim_spec, member_pod
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.kube.names import SKIP_ADMISSION_CHECK
@@ -39,5 +40,5 @@ def pod_checks(state: ClusterState, member: MemberState, template_hash: str = ""
 def volume_checks(state: ClusterState, member: MemberState) -> tuple[Check, ...]:
     """Return the checks for replacing a member's pod and PVC. The new PVC has the spec's size and class."""
     old = state.observed.objects.claims[state.applied.names.claim(member.name)].raw
-    new = {**old, "spec": {**old["spec"], **claim_spec(state.observed.cluster.spec.storage)}}
+    new = {**old, "spec": {**old["spec"], **claim_spec(wanted_storage(state.observed))}}
     return *pod_checks(state, member), CheckDeletion(old=old), CheckReplacement(old=old, new=new)

@@ -231,7 +231,7 @@ def _space_blocker(state: ClusterState, member: MemberState) -> str | None:
     report, claim = member.report, member.claim
     if report is None:
         return None
-    capacity = (claim_capacity(claim) if claim else None) or state.applied.spec.storage.size
+    capacity = (claim_capacity(claim) if claim else None) or state.applied.spec.storage.size_or_default
     directories = 1 + (len(old_data(claim.annotations)) if claim else 0)
     if directories * (report.db_size + TYPICAL_WAL_BYTES) + report.db_size_in_use <= capacity.bytes:
         return None

@@ -39,6 +39,7 @@ from etcd_operator.controllers.cluster.resources.stateful_set import (
     stateful_set,
     storage_request,
 )
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.pod import Purpose, helper_pod
 from etcd_operator.core.helper.status import has_failed
@@ -53,7 +54,7 @@ def check_new_volumes(state: ClusterState) -> Plan | None:
     pod = state.observed.objects.other_pods.get(state.applied.names.volume_check)
     is_needed = needs_volume_check(state) and not describe_refusal(state)
     if pod is None:
-        storage = state.observed.cluster.spec.storage
+        storage = wanted_storage(state.observed)
         reason = f"Checking that a volume of {describe_volume(storage)} can be provisioned."
         is_due = is_needed and not waits_for_spec(state)
         return Plan.of(Apply.of(build_volume_check_pod(state.applied, storage), reason)) if is_due else None
@@ -86,7 +87,7 @@ def recreate_stateful_set(state: ClusterState) -> Plan | None:
     The next reconcile recreates the StatefulSet. The ConfigMap and the claims have copies of the state that is stored
     in its annotations.
     """
-    live, storage = state.observed.stateful_set, state.observed.cluster.spec.storage
+    live, storage = state.observed.stateful_set, wanted_storage(state.observed)
     is_outdated = is_template_outdated(state) or _has_outdated_claim_metadata(state)
     if live is None or not is_outdated or waits_for_spec(state) or not is_change_approved(state):
         return None

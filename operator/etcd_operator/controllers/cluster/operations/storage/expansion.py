@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.operations.storage.volume_change import (
     small_claims,
     waits_for_spec,
 )
-from etcd_operator.controllers.cluster.state.applied.volume_sizes import claim_capacity, requested_class
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import claim_capacity, requested_class, wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.kube.names import FULL_AT_CAPACITY
 from etcd_operator.core.kube.views import Claim, Pod
@@ -67,7 +67,7 @@ def _awaits_mount(claim: Claim, pod: Pod) -> bool:
 
 def expand_claim(state: ClusterState, claim: Claim) -> ExpandVolume:
     size = desired_size(state)
-    request = f"{state.observed.cluster.spec.storage.size.bytes}/{requested_class(claim)}"
+    request = f"{wanted_storage(state.observed).size_or_default.bytes}/{requested_class(claim)}"
     reason = f"Expanding {claim.name} to {size}."
     return ExpandVolume(claim=claim.name, uid=claim.uid, size=size, request=request, reason=reason)
 

@@ -35,6 +35,7 @@ from etcd_operator.controllers.cluster.operations.storage.volume_change import (
     volume_check_pod,
     waits_for_spec,
 )
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.helper.status import describe_start_problem
@@ -44,7 +45,7 @@ from etcd_operator.core.problem import sentences
 
 def describe_volume_change(state: ClusterState) -> str | None:
     """Describe the progress of the volume change, or return `None` if there is none."""
-    storage = state.observed.cluster.spec.storage
+    storage = wanted_storage(state.observed)
     if needs_volume_check(state) and not is_change_approved(state) and not describe_refusal(state):
         return f"Checking that a volume of {describe_volume(storage)} can be provisioned."
     if not is_changing_volumes(state):
@@ -94,7 +95,7 @@ def _volume_check_problem(state: ClusterState) -> str | None:
     cause = describe_start_problem(pod, observed.warning_events, observed.at) if pod else None
     if pod is None or not cause:
         return None
-    volume = describe_volume(observed.cluster.spec.storage)
+    volume = describe_volume(wanted_storage(observed))
     return sentences(
         f"No member is replaced, because pod {pod.name} has not got a volume of {volume}.",
         cause,

@@ -33,6 +33,7 @@ from etcd_operator.controllers.cluster.operations.storage.volume_change import (
     unsuitable_claims,
     waits_for_spec,
 )
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
@@ -85,7 +86,7 @@ def delete_unprovisioned_claims(state: ClusterState) -> Plan | None:
         return None
     steps: list[Step] = []
     for member, claim in unprovisioned_claims(state).items():
-        wanted = describe_volume(state.observed.cluster.spec.storage)
+        wanted = describe_volume(wanted_storage(state.observed))
         steps.append(Delete.of(claim, f"The claim has no volume, and the spec now asks for {wanted}."))
         if (pod := state.observed.objects.pods.get(member)) and not pod.is_terminating:
             steps.append(Delete.of(pod, "Its claim is being recreated."))
@@ -105,8 +106,9 @@ def members_to_replace(state: ClusterState) -> list[MemberState]:
 
 
 def next_to_replace(state: ClusterState) -> MemberState | None:
-    """Return the next member to replace: the requested one, those with a full volume, followers, and the leader.
+    """Return the next member: the requested one, those with a full or slow volume, followers, and the leader.
 
+    While a member is replaced, each write waits for the others, so a slow one must not be among them.
     A member that is down for another reason keeps its volume. Replacing it would lose its data and fix nothing.
     """
     requested, leader = requested_claims(state), state.membership.leader
@@ -116,10 +118,11 @@ def next_to_replace(state: ClusterState) -> MemberState | None:
         if member.list_entry and (member.healthy or member.is_disk_full or member.name in requested)
         if may_give_up_volume(state, member.name, member.member_id)
     ]
-    # The members are sorted by ordinal, which breaks ties.
-    return min(
-        candidates, key=lambda member: (member.name not in requested, member.healthy, member is leader), default=None
-    )
+
+    def rank(member: MemberState) -> tuple[bool, ...]:
+        return member.name not in requested, member.healthy, not member.disk.is_slow, member is leader
+
+    return min(candidates, key=rank, default=None)  # The members are sorted by ordinal, which breaks ties.
 
 
 def replacement_blocker(state: ClusterState, member: MemberState) -> Blocker | None:

@@ -21,6 +21,7 @@ from etcd_operator.controllers.cluster.state.applied.volume_sizes import (
     is_named_for_replacement,
     is_undersized,
     needs_other_volume,
+    wanted_storage,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import expansion_write
@@ -33,6 +34,7 @@ from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import REPLACE_VOLUME, SKIP_ADMISSION_CHECK, STORAGE_REQUEST
 from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.snapshot.space import required_bytes
 
 #: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
 #: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
@@ -53,7 +55,7 @@ def is_changing_volumes(state: ClusterState) -> bool:
 
 
 def desired_size(state: ClusterState) -> str:
-    return str(state.observed.cluster.spec.storage.size)
+    return str(wanted_storage(state.observed).size_or_default)
 
 
 def member_claims(state: ClusterState) -> dict[str, Claim]:
@@ -78,7 +80,7 @@ def small_claims(state: ClusterState) -> dict[str, Claim]:
 
 def expanding_claims(state: ClusterState) -> dict[str, Claim]:
     """Return the claims that request enough storage but do not have that capacity yet."""
-    desired_size = state.observed.cluster.spec.storage.size
+    desired_size = wanted_storage(state.observed).size_or_default
     return {
         member: claim
         for member, claim in member_claims(state).items()
@@ -122,7 +124,7 @@ def replacement_request(state: ClusterState) -> VolumeReplacement | None:
 
 def replacement_cause(state: ClusterState, member: str) -> str | None:
     """Return why the member must move to a new volume, or `None` if it need not or may not."""
-    claim, storage = member_claims(state).get(member), state.observed.cluster.spec.storage
+    claim, storage = member_claims(state).get(member), wanted_storage(state.observed)
     if claim and member in requested_claims(state) and not _describe_lack_of_space(state, [claim]):
         return f"A new volume was requested with the annotation {REPLACE_VOLUME}."
     if claim is None or not is_change_approved(state):
@@ -135,11 +137,8 @@ def replacement_cause(state: ClusterState, member: str) -> str | None:
 
 
 def describe_volume(storage: StorageSpec) -> str:
-    return (
-        f"{storage.size} in StorageClass {storage.storage_class_name}"
-        if storage.storage_class_name
-        else str(storage.size)
-    )
+    size = storage.size_or_default
+    return f"{size} in StorageClass {storage.storage_class_name}" if storage.storage_class_name else str(size)
 
 
 def is_template_outdated(state: ClusterState) -> bool:
@@ -147,7 +146,7 @@ def is_template_outdated(state: ClusterState) -> bool:
     template = claim_template(state.observed.stateful_set)
     if template is None or not state.applied.bootstrapped:
         return False
-    return template.annotations.get(STORAGE_REQUEST) != storage_request(state.observed.cluster.spec.storage)
+    return template.annotations.get(STORAGE_REQUEST) != storage_request(wanted_storage(state.observed))
 
 
 def is_change_approved(state: ClusterState) -> bool:
@@ -162,8 +161,9 @@ def describe_refusal(state: ClusterState) -> str | None:
     spec = state.observed.cluster.spec
     claims = [claim for claim in unsuitable_claims(state).values() if claim.is_bound]
     if claims and spec.members == 1:
+        volume = describe_volume(wanted_storage(state.observed))
         return (
-            f"The only member cannot move to a volume of {describe_volume(spec.storage)}, because no other member "
+            f"The only member cannot move to a volume of {volume}, because no other member "
             "would have its data. Set spec.members to 3 until all volumes are replaced, or revert spec.storage."
         )
     return _describe_lack_of_space(state, [*claims, *requested_claims(state).values()])
@@ -171,13 +171,15 @@ def describe_refusal(state: ClusterState) -> str | None:
 
 def _describe_lack_of_space(state: ClusterState, claims: Iterable[Claim]) -> str | None:
     """Explain that new volumes would be smaller than these and too small. Another tool may have expanded them."""
-    size = state.observed.cluster.spec.storage.size
+    size = wanted_storage(state.observed).size_or_default
     is_smaller = any(size < (claim_capacity(claim) or size) for claim in claims)
-    # A member needs room for a second database file to receive a snapshot, and to be defragmented.
-    if is_smaller and size.bytes < 2 * largest_database_bytes(state.observed) + TYPICAL_WAL_BYTES:
+    # During a restore, a volume has the current data, the download and the restored data.
+    database_bytes = largest_database_bytes(state.observed)
+    needed_bytes = database_bytes + required_bytes(database_bytes) + TYPICAL_WAL_BYTES
+    if is_smaller and size.bytes < needed_bytes:
         return (
-            f"The data does not fit into spec.storage.size ({size}). A volume must hold twice status.members[].dbSize "
-            f"and {Quantity.from_bytes(TYPICAL_WAL_BYTES)} of logs. Raise the size, or defragment."
+            f"The data does not fit into spec.storage.size ({size}). With its logs and room for a restore, a member "
+            f"needs {Quantity.from_bytes(needed_bytes)}. Raise the size, or defragment."
         )
     return None
 
@@ -192,7 +194,7 @@ def needs_volume_check(state: ClusterState) -> bool:
 def volume_check_pod(state: ClusterState) -> Pod | None:
     """Return the pod that checks the size and the StorageClass that the spec has now, or `None` if there is none."""
     pod = state.observed.objects.other_pods.get(state.applied.names.volume_check)
-    is_current = pod and task_of(pod, Purpose.VOLUME_CHECK) == storage_request(state.observed.cluster.spec.storage)
+    is_current = pod and task_of(pod, Purpose.VOLUME_CHECK) == storage_request(wanted_storage(state.observed))
     return pod if is_current else None
 
 

@@ -48,7 +48,11 @@ from etcd_operator.controllers.cluster.state.applied.upgrade import (
     upgrade_problem,
     with_frequent_snapshots,
 )
-from etcd_operator.controllers.cluster.state.applied.volume_sizes import claim_template, with_volume_settings_of
+from etcd_operator.controllers.cluster.state.applied.volume_sizes import (
+    claim_template,
+    wanted_storage,
+    with_volume_settings_of,
+)
 from etcd_operator.controllers.cluster.state.ca import sides_to_restart_for, trust_digest
 from etcd_operator.controllers.cluster.state.external_addresses import discover_external_sans
 from etcd_operator.controllers.cluster.state.observation import Observation
@@ -414,7 +418,7 @@ def _with_immediate_fields(
     storage = running_spec.storage.model_copy(update={"deletion_policy": user_spec.storage.deletion_policy})
     if bootstrapped and running_spec.storage.medium == "Disk":
         template = claim_template(observed.stateful_set)
-        storage = with_volume_settings_of(user_spec.storage, template) if template else user_spec.storage
+        storage = with_volume_settings_of(user_spec.storage, template) if template else wanted_storage(observed)
     members = user_spec.members if bootstrapped else running_spec.members
     other_updates = {name: getattr(user_spec, name) for name in ("proxy", "access", "bootstrap", "helpers")}
     return running_spec.model_copy(update={"tls": tls, "storage": storage, "members": members, **other_updates})

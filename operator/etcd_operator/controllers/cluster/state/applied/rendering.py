@@ -138,15 +138,22 @@ def customized_paths(spec: EtcdClusterSpec) -> list[str]:
 def target_spec(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> EtcdClusterSpec:
     """Return the user's spec with the running volume size and class, which a restart does not change."""
     if user_spec.storage.medium == "Memory":
-        return user_spec
+        return with_running_size(user_spec, running)
     volume_settings = {"size": running.storage.size, "storage_class_name": running.storage.storage_class_name}
     storage = user_spec.storage.model_copy(update=volume_settings)
+    return user_spec.model_copy(update={"storage": storage})
+
+
+def with_running_size(user_spec: EtcdClusterSpec, running: EtcdClusterSpec) -> EtcdClusterSpec:
+    """Fill in an omitted `spec.storage.size`."""
+    storage = user_spec.storage.model_copy(update={"size": user_spec.storage.size or running.storage.size})
     return user_spec.model_copy(update={"storage": storage})
 
 
 def _applied_fields(spec: EtcdClusterSpec) -> dict[str, Any]:
     full = spec.model_dump(by_alias=True, exclude_none=True, mode="json")
     fields = {name: full[name] for name in APPLIED_SPEC_FIELDS if name in full}
+    fields["storage"]["size"] = str(spec.storage.size_or_default)
     for *parents, last in IMMEDIATE_PATHS:
         section: Any = fields
         for parent in parents:

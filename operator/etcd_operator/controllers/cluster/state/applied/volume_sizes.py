@@ -2,7 +2,9 @@
 
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec, StorageSpec
 from etcd_operator.api.units import Quantity, parse_quantity
-from etcd_operator.core.kube.names import REPLACE_VOLUME, STORAGE_REQUEST
+from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_REMOVED
+from etcd_operator.core.kube.names import MEMBER_STATE, REPLACE_VOLUME, STORAGE_REQUEST
 from etcd_operator.core.kube.views import Claim, Workload
 
 
@@ -17,6 +19,26 @@ def with_volume_settings_of(storage: StorageSpec, claim: Claim) -> StorageSpec:
     return storage.model_copy(update={"size": size, "storage_class_name": claim.spec.get("storageClassName")})
 
 
+def wanted_storage(observed: Observation) -> StorageSpec:
+    """Return the settings for a new volume. An omitted size is the largest that the operator has requested.
+
+    The template alone would keep the size of a reduction that the user has canceled.
+    """
+    storage = observed.cluster.spec.storage
+    claims = (
+        claim for claim in observed.objects.claims.values() if claim.annotations.get(MEMBER_STATE) != MEMBER_REMOVED
+    )
+    largest = max(filter(None, (claim_template(observed.stateful_set), *claims)), key=_requested_bytes, default=None)
+    if storage.size or largest is None:
+        return storage
+    return storage.model_copy(update={"size": claim_requested_size(largest)})
+
+
+def _requested_bytes(claim: Claim) -> int:
+    """Return what the operator has requested, or 0 if that is unknown. Someone else may have expanded the claim."""
+    return int(parse_quantity(claim.annotations.get(STORAGE_REQUEST, "").partition("/")[0]) or 0)
+
+
 def needs_other_volume(claim: Claim, spec: EtcdClusterSpec) -> bool:
     """Whether the spec asks for a volume that an expansion cannot provide."""
     return _is_oversized(claim, spec) or _has_other_class(claim, spec)
@@ -24,8 +46,7 @@ def needs_other_volume(claim: Claim, spec: EtcdClusterSpec) -> bool:
 
 def _is_oversized(claim: Claim, spec: EtcdClusterSpec) -> bool:
     """Whether the operator requested more than `spec.storage.size`. It does not undo someone else's expansion."""
-    size = parse_quantity(claim.annotations.get(STORAGE_REQUEST, "").partition("/")[0])
-    return size is not None and size > spec.storage.size.bytes
+    return spec.storage.size is not None and _requested_bytes(claim) > spec.storage.size.bytes
 
 
 def _has_other_class(claim: Claim, spec: EtcdClusterSpec) -> bool:
@@ -51,7 +72,7 @@ def may_be_replaced(claim: Claim, cluster: EtcdCluster) -> bool:
 def is_undersized(claim: Claim, spec: EtcdClusterSpec) -> bool:
     """Whether the claim requests less than `spec.storage.size`."""
     size = claim_requested_size(claim)
-    return size is not None and size < spec.storage.size
+    return size is not None and spec.storage.size is not None and size < spec.storage.size
 
 
 def claim_requested_size(claim: Claim) -> Quantity | None:

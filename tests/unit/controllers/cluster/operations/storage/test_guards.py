@@ -235,7 +235,7 @@ def test_claim_without_the_restored_data_is_marked_as_removed(change: Change) ->
 
 @cases(
     requested=REQUESTED,
-    unsuitable_claim=given.claim_record("a-1", storage_request=f"{2**40}/"),
+    unsuitable_claim=given.spec(storage={"size": "8Gi"}) + given.claim_record("a-1", storage_request=f"{2**40}/"),
     old_template=given.cluster(larger) + given.edit(with_resized_claims, "a-0", "a-1", "a-2"),
 )
 def test_volume_change_is_active(change: Change) -> None:
