@@ -408,7 +408,7 @@ def undelete(
     with what its deletion took along, except for what a controller creates again or would do harm with.
 
     Without --from and --at, the source is the moment before the named objects were deleted. That needs continuous
-    backup. Otherwise, it is the last backup.
+    backup. Otherwise, it is the latest point in the store.
 
     --replace returns one tenant to the backup. Stop that tenant's API servers first. A safety snapshot is taken.
     """

@@ -51,6 +51,11 @@ class KeySelection(ApiModel):
             "has(self.prefix) || has(self.objects) || has(self.namespaces) || has(self.resources)",
             "must specify objects, namespaces, resources or prefix",
         ),
+        Rule(
+            "!has(self.objects) || !has(self.namespaces) || size(self.namespaces) == 1",
+            "must have one entry if objects is set. Undo the deletion in each namespace separately",
+            field_path=".namespaces",
+        ),
         _IMMUTABLE,
     )
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestoreMode
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.undelete.request import pod_name
+from etcd_operator.core.undelete.request import preview_pod_name
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
@@ -78,7 +78,7 @@ def undelete_keys(
 
 def _read_log(kubectl: Kubectl, restore: EtcdKeyRestore) -> str:
     try:
-        return kubectl.run("logs", pod_name(restore), f"--container={STORE_CONTAINER}")
+        return kubectl.run("logs", preview_pod_name(restore), f"--container={STORE_CONTAINER}")
     except KubectlError as error:
         terminal.note(f"Warning: Long lists are cut, because the pod's log is unavailable: {error}")
         return ""

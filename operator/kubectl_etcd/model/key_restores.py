@@ -66,6 +66,7 @@ def preview_view(restore: EtcdKeyRestore, log: str, now: datetime) -> Group:
     lines: list[RenderableType] = [Text(f"Backup {source.location.stored_name}{replayed}{taken}", "bold")]
     if restore.status.deleted_at:
         lines.append(Text(f"That is just before the deletion began, at {moment(restore.status.deleted_at, now)}."))
+        lines.append(Text("For objects that were deleted earlier, pass an earlier time with --at."))
     lines += ["", table(["RESOURCE", *map(str.upper, actions)], rows)]
     objects, conflicts = parse_preview_log(log)
     if restore.spec.mode == "Replace":

@@ -42,6 +42,10 @@ class OrdinaryLife:
             self._cluster.kubectl("create", "namespace", namespace)
             self._cluster.apply(*_application(self._group), namespace=namespace)
         self._cluster.apply(*_stateful_part(self.shop), namespace=self.shop)
+        # As under an operator, this Deployment has an owner as well as dependents.
+        owner = {"apiVersion": "v1", "kind": "ServiceAccount", "name": "owner"}
+        owner["uid"] = self._kubectl("create", "serviceaccount", "owner", "-o", "jsonpath={.metadata.uid}")
+        self._kubectl("patch", "deployment/kept", "-p", json.dumps({"metadata": {"ownerReferences": [owner]}}))
         self._settle()
         self._kubectl("wait", "job/fill", "--for=condition=Complete", "--timeout=2m")
         self._retain("kept")

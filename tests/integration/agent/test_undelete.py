@@ -5,7 +5,7 @@ import json
 import subprocess
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -133,6 +133,7 @@ async def test_protobuf_and_json_give_the_same_facts(lab: Lab, guest: Guest) -> 
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": "1", "controller": True}
     guest.apply("ConfigMap", "web", ownerReferences=[{**owner, "uid": "2", "controller": False}, owner])
     guest.kubectl("create", "service", "nodeport", "web", "--tcp=80")
+    guest.kubectl("create", "ingress", "web", "--rule=shop.example.com/=web:80")
     guest.kubectl("create", "job", "web", "--image=web")
     guest.kubectl("create", "cronjob", "web", "--image=web", "--schedule=@daily")
     failed = [{"type": kind, "status": "True"} for kind in ("FailureTarget", "Failed")]
@@ -149,7 +150,7 @@ async def test_protobuf_and_json_give_the_same_facts(lab: Lab, guest: Guest) -> 
 
     stored = await values(lab)
     locations = {key: KeyLayout(stored).locate(key) for key in stored if key.endswith(b"/web")}
-    assert len(locations) == 12
+    assert len(locations) == 13
     for key, location in locations.items():
         assert location is not None
         served = guest.kubectl("get", location.resource, "web", "-o", "json").encode()
@@ -252,6 +253,10 @@ async def test_recording_shows_the_revision_before_the_deletion(lab: Lab, guest:
         query = Query(cluster=cluster, deletion=DeletionQuery(selection=selection, requested_at=datetime.now(UTC)))
         result = await select_point(query, lab.store)
     assert (result["name"], result["replayed_revision"], "deleted_at" in result) == (base.name, began - 1, True)
+
+    lab.monkeypatch.setattr("etcd_operator.core.catalog.selection.NEXT_SEGMENT_TIMEOUT", timedelta(0))
+    after_the_recording = DeletionQuery(selection=selection, requested_at=datetime.now(UTC) + timedelta(hours=1))
+    assert "deleted_at" not in await select_point(Query(cluster=cluster, deletion=after_the_recording), lab.store)
 
 
 @pytest.mark.slow

@@ -44,7 +44,9 @@ async def _find_point_before_deletion(query: Query, store: BackupStore) -> tuple
         if not is_in_next_segment(query.deletion.requested_at, catalog, now):
             break
         await wait_for_next_segment()
-    deletion = await find_deletion(store, catalog.bases, query.deletion.selection) if catalog.bases else None
+    if not catalog.bases or catalog.recorded_until < query.deletion.requested_at:
+        return None  # A deletion in an outdated recording can be that of an earlier object with the same name.
+    deletion = await find_deletion(store, catalog.bases, query.deletion.selection)
     if deletion is None:
         return None
     choice = select(catalog, replace(query, target=Target(revision=deletion.revision - 1)), now)

@@ -41,11 +41,11 @@ from etcd_operator.core.keyspace.changes import (
     plan_missing,
     plan_replace,
 )
-from etcd_operator.core.keyspace.layout import VOLUMES, KeyLayout, KeyRange, Location, printable, range_of_directory
+from etcd_operator.core.keyspace.layout import KeyLayout, KeyRange, Location, printable, range_of_directory
 from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
 from etcd_operator.core.keyspace.report import WRITTEN, limit_refusal, limit_texts, preview_fields, preview_log
 from etcd_operator.core.keyspace.selection import RefusedError, select_keys
-from etcd_operator.core.keyspace.transactions import build_transactions
+from etcd_operator.core.keyspace.transactions import build_rounds, build_transactions
 from etcd_operator.core.snapshot.database import CurrentKeys
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.undelete.rules import plan_undelete
@@ -54,7 +54,7 @@ from etcd_operator.core.undelete.state import Encoding, Undelete
 
 #: How long a prefix must have no writes before a Replace. A kube-apiserver renews its leases every 10 seconds.
 QUIET_SECONDS = 20.0
-#: How long the garbage collector and other controllers get to react before the result is checked.
+#: How long the garbage collector and other controllers get to react after each round of writes.
 SETTLE_SECONDS = 2.0
 #: etcd loads all values of a page at once.
 _KEYS_PER_PAGE = 64
@@ -201,27 +201,23 @@ class KeyRestore:
         return {"keys": len(changes.writes)}
 
     async def _create(self, comparison: Comparison, confirmed: Changes) -> dict[str, Any]:
-        """Create the confirmed keys. PersistentVolumes follow once their claims are seen to exist."""
-        volumes = {change.key for change in confirmed.writes if comparison.resource_of(change.key) == VOLUMES}
-        others = {change.key for change in confirmed.writes} - volumes
-        written = await self._create_allowed(comparison.without_restored_keys(), others)
-        if volumes:
-            comparison = await self._read_again(comparison)
-            # A claim that is still missing will not return.
-            selected = {
-                key: facts for key, facts in comparison.selected.items() if key in comparison.live or key in volumes
+        """Create those of the confirmed keys that the objects from after the preview still allow."""
+        pending, written = {change.key for change in confirmed.writes}, set[bytes]()
+        for keys in build_rounds(confirmed.writes, comparison.resource_of):
+            # Nothing may rely on an object that is missing after its round.
+            possible = {
+                key: facts for key, facts in comparison.selected.items() if key in pending or key in comparison.live
             }
-            written |= await self._create_allowed(replace(comparison, selected=selected), volumes)
-        await asyncio.sleep(SETTLE_SECONDS)
-        return _verify_created(await self._read_again(comparison), confirmed, written)
-
-    async def _create_allowed(self, comparison: Comparison, keys: Set[bytes]) -> set[bytes]:
-        """Create those of the keys that the objects from after the preview still allow, and return the created ones."""
-        writes = [change for change in self._plan(comparison).writes if change.key in keys]
-        written = {change.key for change in writes}
-        for transaction in build_transactions(writes, comparison.resource_of, self._task.limits):
-            written.difference_update(await self._send(transaction))
-        return written
+            allowed = self._plan(replace(comparison, selected=possible).without_restored_keys())
+            writes = [change for change in allowed.writes if change.key in keys]
+            for transaction in build_transactions(writes, comparison.resource_of, self._task.limits):
+                created = {change.key for change in transaction}.difference(await self._send(transaction))
+                _log_written(created)
+                written |= created
+            pending -= keys
+            await asyncio.sleep(SETTLE_SECONDS)
+            comparison = await self._read_again(comparison)
+        return _verify_created(comparison, confirmed, written)
 
     async def _compare(self) -> Comparison:
         self._progress.begin("Comparing")
@@ -336,8 +332,13 @@ class KeyRestore:
         return [write.key for write, is_applied in zip(writes, applied, strict=True) if not is_applied]
 
 
+def _log_written(keys: Set[bytes]) -> None:
+    for key in sorted(keys):
+        print(WRITTEN + printable(key, limit=None), flush=True)
+
+
 def _verify_created(comparison: Comparison, changes: Changes, written: Set[bytes]) -> dict[str, Any]:
-    """Return the result of the mode Missing, and log the keys. An earlier attempt may have `written` further ones."""
+    """Return the result of the mode Missing. An earlier attempt may have created keys that are not in `written`."""
     restored, skipped, deleted = [], [], []
     for key in (change.key for change in changes.writes):
         wanted, live = comparison.selected[key], comparison.live.get(key)
@@ -345,7 +346,7 @@ def _verify_created(comparison: Comparison, changes: Changes, written: Set[bytes
             deleted.append(comparison.describe(key))
         elif key in written or (live and live.is_copy_of(wanted) and not live.is_terminating):
             restored.append(comparison.describe(key))
-            print(WRITTEN + printable(key, limit=None))
+            _log_written({key} - written)
         else:
             skipped.append(comparison.describe(key))
     lists = {"objects": restored, "skipped": skipped, "deleted": deleted}

@@ -20,7 +20,7 @@ from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.keyrestore.state import Observation, snapshot_name
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.views import Pod
-from etcd_operator.core.undelete.request import pod_name
+from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
 
 
 async def observe(kube: Kube, runs: StoreRunReader, restore: EtcdKeyRestore, now: datetime) -> Observation:
@@ -29,12 +29,9 @@ async def observe(kube: Kube, runs: StoreRunReader, restore: EtcdKeyRestore, now
     if not observed.has_ended:
         observed = await _observe_unfinished(kube, runs, observed)
     search_pod = None if observed.search else await find_selection_pod(kube, restore, restore.spec.from_)
-    pod = (
-        observed.run.pod
-        if observed.run
-        else Pod.optional(await kube.get(PODS, restore.metadata.namespace, pod_name(restore)))
-    )
-    return replace(observed, finished_search=search_pod, pod=pod)
+    names = (writer_pod_name(restore), preview_pod_name(restore)) if observed.has_ended else ()
+    pods = [Pod.optional(await kube.get(PODS, restore.metadata.namespace, name)) for name in names]
+    return replace(observed, finished_search=search_pod, remaining_pods=tuple(filter(None, pods)))
 
 
 async def _observe_unfinished(kube: Kube, runs: StoreRunReader, observed: Observation) -> Observation:

@@ -22,7 +22,7 @@ from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Step, update_metadata
-from etcd_operator.core.undelete.request import pod_name
+from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
 
 #: A source with one of these problems cannot be corrected, because `spec.from` is immutable.
 _FINAL_SOURCE_REASONS = (
@@ -33,15 +33,13 @@ _FINAL_SOURCE_REASONS = (
 
 
 def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
-    """Stop the pods of a restore that has ended, and remove its finalizer."""
-    finalizer = update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: False})
-    return (*_stop_pod(observed), *delete_store_pod(observed.finished_search), *finalizer)
+    """Stop the pods of a restore that has ended, and remove its finalizer.
 
-
-def _stop_pod(observed: Observation) -> tuple[Step, ...]:
-    """A pod that has its result remains as long as the EtcdKeyRestore, because its log lists all keys."""
-    pod = observed.pod
-    return () if pod and isinstance(helper_status(pod), Succeeded) else delete_store_pod(pod)
+    A pod that has its result remains as long as the EtcdKeyRestore, because its log lists the keys.
+    """
+    unfinished = [pod for pod in observed.remaining_pods if not isinstance(helper_status(pod), Succeeded)]
+    deletions = (step for pod in (*unfinished, observed.finished_search) for step in delete_store_pod(pod))
+    return (*deletions, *update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: False}))
 
 
 def plan_key_restore(observed: Observation) -> KeyRestorePlan:
@@ -61,7 +59,10 @@ def _progress(phase: KeyRestorePhase, message: str, *steps: Step) -> KeyRestoreP
 def _fail(observed: Observation, reason: str, cause: str) -> KeyRestorePlan:
     outcome = "No key was written."
     if current_phase(observed) == "Restoring":
-        outcome = "Some keys may have been written. To continue, create another EtcdKeyRestore."
+        outcome = (
+            f"Some keys may have been written. The log of pod {preview_pod_name(observed.restore)} lists the planned "
+            "ones. To continue, create another EtcdKeyRestore."
+        )
         if observed.restore.spec.mode == "Replace":
             outcome += " Keep the clients of the prefix stopped until then, because it can have old and new keys."
             outcome += f" {_describe_previous_keys(observed)}"
@@ -99,7 +100,7 @@ def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
 
 
 def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan:
-    message = f"Restored {result.keys} keys. The log of pod {pod_name(observed.restore)} lists them."
+    message = f"Restored {result.keys} keys. The log of pod {writer_pod_name(observed.restore)} lists them."
     if observed.restore.spec.mode == "Replace":
         message = (
             f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "
@@ -196,7 +197,7 @@ def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> 
         f"The restore would create {creations} keys" + (f", and overwrite or delete {losses}." if losses else "."),
         "status.preview lists conflicts." if preview.conflicts else None,
         *preview.warnings,
-        f"The log of pod {pod_name(observed.restore)} lists all keys.",
+        f"The log of pod {preview_pod_name(observed.restore)} lists all keys.",
         "The value of spec.confirm is not that of this preview." if confirm not in (None, preview.id) else None,
         f"To write the keys, set spec.confirm to {preview.id} before {timestamp(expiry_of(observed.restore))}.",
     )

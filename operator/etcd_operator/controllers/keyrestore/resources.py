@@ -27,7 +27,7 @@ from etcd_operator.core.keyspace.transactions import TransactionLimits
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, proxy_selector, selector_labels
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods
-from etcd_operator.core.undelete.request import pod_name, selection_of
+from etcd_operator.core.undelete.request import preview_pod_name, selection_of, writer_pod_name
 
 SUBCOMMAND = "restore-keys"
 _DOWNLOAD_STAGE = Stage(STORE_CONTAINER, "Downloading the backup", "Downloading")
@@ -102,7 +102,7 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
     )
     download = replay_stages(STORE_CONTAINER) if source.location.revision else (_DOWNLOAD_STAGE,)
     pod = KeyRestorePod(
-        name=pod_name(restore),
+        name=writer_pod_name(restore) if confirmed else preview_pod_name(restore),
         store=source.location.store,
         backup=source.location.stored_name,
         settings=helper_settings(cluster.spec),

@@ -24,7 +24,7 @@ class Observation:
         run: The pod that previews or writes, in the phases that have one.
         damage_marks: The step for the source EtcdBackup, if that pod found its data damaged or missing.
         finished_search: The pod of `search`, after its result is recorded.
-        pod: The pod of `run`, in any phase.
+        remaining_pods: The pods that wrote and previewed, after the restore has ended.
         snapshot: The safety snapshot.
         schedule_recipients: The public keys that an EtcdBackupSchedule of the cluster encrypts for.
     """
@@ -37,7 +37,7 @@ class Observation:
     run: StoreRun | None = None
     damage_marks: tuple[SetStatus, ...] = ()
     finished_search: Pod | None = None
-    pod: Pod | None = None
+    remaining_pods: tuple[Pod, ...] = ()
     identity: IdentitySecret | None = None
     snapshot: EtcdBackup | None = None
     schedule_recipients: tuple[str, ...] = ()

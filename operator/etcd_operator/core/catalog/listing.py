@@ -3,12 +3,13 @@
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from functools import cached_property
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.continuous.segments import Recording, namespace_of, timeline_of
+from etcd_operator.core.continuous.segments import Recording, from_milliseconds, namespace_of, timeline_of
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -75,6 +76,11 @@ class Catalog:
         recordings = self.recordings.values()
         joined = Recording().with_spans(span for recording in recordings for span in recording.spans)
         return replace(joined, invalid=tuple(span for recording in recordings for span in recording.invalid))
+
+    @property
+    def recorded_until(self) -> datetime:
+        """The end of the last segment, or the Unix epoch if there is none."""
+        return from_milliseconds(max((span.until_ms for span in self.recording.spans), default=0))
 
     def reach(self, base: BackupManifest) -> int:
         """Return the highest revision to which a replay can advance from the backup."""

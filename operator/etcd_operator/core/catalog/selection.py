@@ -131,7 +131,7 @@ def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: d
 
 def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
     """Whether the time follows the last segment, and another one is due."""
-    end = from_milliseconds(max((span.until_ms for span in catalog.recording.spans), default=0))
+    end = catalog.recorded_until
     return end.replace(microsecond=0) < time and now < end + NEXT_SEGMENT_TIMEOUT
 
 

@@ -88,7 +88,7 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     if isinstance(result, Failed) and result.code == ErrorCode.DECRYPTION_KEY_MISSING:
         return Problem(reason=RestoreReason.IDENTITY_INVALID, message=result.message)
     cause = run.describe_problem(now)
-    progress = cause or sentences(run.describe_progress(now), _IDLE_NOTE if _is_target_recent(run, now) else None)
+    progress = cause or sentences(run.describe_progress(now), _explain_delay(run, now))
     return Problem(
         reason=RestoreReason.WAITING_FOR_BACKUP,
         message=sentences(f"Pod {run.task.name} is looking for the data in {url}", progress),
@@ -97,10 +97,12 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     )
 
 
-def _is_target_recent(run: StoreRun, now: datetime) -> bool:
+def _explain_delay(run: StoreRun, now: datetime) -> str | None:
     assert isinstance(run.task, SelectionPod)
+    if run.task.query.deletion:
+        return "It searches the recording for the deletion. If that takes long, check the names, or specify a time."
     time = run.task.query.target.time
-    return time is not None and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS
+    return _IDLE_NOTE if time and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS else None
 
 
 def _parse_source(run: StoreRun, result: Succeeded) -> RestoreSource | Problem:

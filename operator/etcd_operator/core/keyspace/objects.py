@@ -66,11 +66,15 @@ class Volume:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Definition:
-    """What a CRD says about its objects. Kubernetes refuses to remove one of the `stored_versions`."""
+    """What a CRD says about its objects. Kubernetes refuses to remove one of the `stored_versions`.
+
+    `conversion_service` is the "NAMESPACE/NAME" of the webhook that converts between versions, or "".
+    """
 
     kind: str
     scope: str
     stored_versions: frozenset[str]
+    conversion_service: str
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -84,6 +88,7 @@ class StoredObject:
         selector: The labels that a workload or a Service requires. Further expressions are ignored.
         is_idle: A pod or a Job has finished, or a CronJob is suspended.
         addresses: What a Service has allocated, such as "address 10.0.0.5" and "node port 30080".
+        hosts: The host names of an Ingress.
         volume_name: The PersistentVolume of a claim, or "".
     """
 
@@ -96,6 +101,7 @@ class StoredObject:
     selector: Labels = frozenset()
     is_idle: bool = False
     addresses: frozenset[str] = frozenset()
+    hosts: frozenset[str] = frozenset()
     volume_name: str = ""
     volume: Volume | None = None
     definition: Definition | None = None
@@ -189,6 +195,8 @@ def _with_details(stored: StoredObject, body: _Message, resource: str) -> Stored
         stored = replace(stored, labels=body.child("metadata", 1).labels("labels", 11))
     if resource == SERVICES:
         return replace(stored, addresses=_read_addresses(spec))
+    if resource == "ingresses":
+        return replace(stored, hosts=frozenset(rule.text("host", 1) for rule in spec.children("rules", 3)))
     if resource == CLAIMS:
         return replace(stored, volume_name=spec.text("volumeName", 3))
     if resource == VOLUMES:
@@ -236,7 +244,11 @@ def _read_volume(spec: _Message) -> Volume:
 
 
 def _read_definition(spec: _Message, status: _Message) -> Definition:
+    conversion = spec.child("conversion", 9)  # A CRD is stored as JSON, in the form of v1beta1 or of v1.
+    configs = (conversion.child("webhookClientConfig", 2), conversion.child("webhook", 2).child("clientConfig", 2))
+    services = (service for config in configs for service in config.children("service", 1))
     return Definition(
+        conversion_service=next((f"{item.text('namespace', 1)}/{item.text('name', 2)}" for item in services), ""),
         kind=spec.child("names", 3).text("kind", 4),
         scope=spec.text("scope", 4),
         stored_versions=frozenset(status.texts("storedVersions", 3)),

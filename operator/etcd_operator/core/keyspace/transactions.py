@@ -1,7 +1,7 @@
 """Divides the writes of a key restore into transactions, in an order that running controllers tolerate.
 
 If a dependent is written before its owner, the garbage collector deletes it. If it is written later, the owner's
-controller creates another one. An owner and all its dependents therefore share a transaction where etcd's limits allow
+controller creates another one. An owner and its own dependents therefore share a transaction where etcd's limits allow
 that. Otherwise, owners come first. The owner of an object that is encrypted at rest is unknown, so it comes last.
 """
 
@@ -9,13 +9,14 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from graphlib import CycleError, TopologicalSorter
+from itertools import chain
 
 from etcd_operator.core.keyspace.changes import Change
-from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, NAMESPACES, printable
+from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, NAMESPACES, VOLUMES, printable
 from etcd_operator.core.keyspace.selection import RefusedError
 
 #: A controller creates a ServiceAccount as soon as a Namespace exists, and an empty claim for a StatefulSet.
-_FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts", CLAIMS)
+_FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts", CLAIMS, "networkpolicies")
 #: The order of unreadable objects. Those of other resources come before these, because they can own them.
 _USUAL_DEPENDENTS = ("replicasets", "jobs", "secrets", "configmaps")
 #: The protobuf framing of one nested transaction, and of the request with its Raft header.
@@ -33,6 +34,27 @@ class TransactionLimits:
         # The guard repeats the key.
         size_bytes = sum(change.size_bytes + len(change.key) + _WRITE_OVERHEAD_BYTES for change in changes)
         return len(changes) < self.max_operations and size_bytes + _REQUEST_OVERHEAD_BYTES <= self.max_request_bytes
+
+
+def build_rounds(changes: Sequence[Change], resource_of: Callable[[bytes], str]) -> list[set[bytes]]:
+    """Divide the keys into rounds. Kubernetes must have seen the objects of one round before the next begins.
+
+    The garbage collector remembers a deleted owner as absent, even after it has returned (absentOwnerCache in
+    pkg/controller/garbagecollector). If it sees the dependent of a dependent first, it examines the one between them,
+    and deletes it. Each further generation therefore has its own round. PersistentVolumes are last, because Kubernetes
+    reclaims one whose claim was not created after all.
+    """
+    generations: dict[str, int] = {}
+    rounds: defaultdict[int, set[bytes]] = defaultdict(set)
+    for change in chain.from_iterable(_families(changes)):
+        generation = 0
+        if change.stored:
+            generation = max(
+                (generations[uid] + 1 for uid in change.stored.owner_uids if uid in generations), default=0
+            )
+            generations[change.stored.uid] = generation
+        rounds[len(changes) + 1 if resource_of(change.key) == VOLUMES else max(generation, 1)].add(change.key)
+    return [rounds[number] for number in sorted(rounds)]
 
 
 def build_transactions(
@@ -55,7 +77,8 @@ def build_transactions(
 
 def _rank(family: Sequence[Change], resource_of: Callable[[bytes], str]) -> tuple[int, int]:
     resources = {resource_of(change.key) for change in family}
-    if first := resources.intersection(_FIRST_RESOURCES):
+    # The family of a workload must not precede the claims, only because it also has a ServiceAccount.
+    if first := (resources & {CRDS, NAMESPACES} | {resource_of(family[0].key)}).intersection(_FIRST_RESOURCES):
         return 0, min(map(_FIRST_RESOURCES.index, first))
     if family[0].stored is None:
         (resource,) = resources

@@ -7,15 +7,17 @@ last. The deletion therefore begins with the first write that has that timestamp
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from itertools import takewhile
 from typing import Final
 
-from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, Location
+from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, Location, printable
 from etcd_operator.core.keyspace.objects import read_object
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.undelete.resources import DECISIONS
 from etcd_operator.core.undelete.scope import is_object, named_objects
 
-#: Deletions that began further apart are not one accident. The later object would return without its last changes.
+#: Deletions that are further apart are not one accident. The later object would return without its last changes.
 MAX_DELETION_SPREAD: Final = timedelta(minutes=5)
 #: How far the clocks of the API server and the recorder may differ.
 _CLOCK_TOLERANCE: Final = timedelta(minutes=5)
@@ -35,12 +37,14 @@ class Deletion:
 
     Attributes:
         time: When the recorder received that write.
+        ended_at: When it received the removal of the key.
         marked_at: The time in the object, if it was seen while it was terminating.
         is_complete: The write before it was seen too.
     """
 
     revision: int
     time: datetime
+    ended_at: datetime
     marked_at: datetime | None = None
     is_complete: bool = False
 
@@ -61,12 +65,12 @@ class DeletionSearch:
         if known is None:
             if value is None and (references := self._references_to(key) - self._found):
                 self._found |= references
-                self._deletions[key] = Deletion(revision=revision, time=time)
+                self._deletions[key] = Deletion(revision=revision, time=time, ended_at=time)
         elif not known.is_complete and revision < known.revision:  # Segments can overlap.
             stored = read_object(value) if value else None
             if stored and stored.deleted_at:
-                self._deletions[key] = Deletion(revision=revision, time=time, marked_at=stored.deleted_at)
-            elif stored is None and value and known.time - time < MAX_DELETION_SPREAD and self._has_contents(key):
+                self._deletions[key] = replace(known, revision=revision, time=time, marked_at=stored.deleted_at)
+            elif stored is None and value and known.time - time < MAX_DELETION_SPREAD and self._may_finalize(key):
                 raise RefusedError(
                     f"The deletion ended at {timestamp(known.time)}, but encryption at rest hides when it began. "
                     "Choose a time before that."
@@ -85,10 +89,15 @@ class DeletionSearch:
     def _has_contents(self, key: bytes) -> bool:
         return any(location.resource in (NAMESPACES, CRDS) for location in self._possible_locations(key))
 
+    def _may_finalize(self, key: bytes) -> bool:
+        """Whether the last write may have begun its deletion. Secrets and ConfigMaps rarely have finalizers."""
+        return all(location.resource not in ("secrets", "configmaps") for location in self._possible_locations(key))
+
     def _possible_locations(self, key: bytes) -> Iterator[Location]:
-        """Only a snapshot shows the API server's prefix. Try each part of the key that does not end in an API group."""
+        """Only a snapshot shows the API server's prefix. Try each start of the key that has no group or resource."""
         parts = key.split(b"/")
-        prefixes = [b"/".join(parts[:end]) + b"/" for end in range(1, len(parts)) if b"." not in parts[end - 1]]
+        further = takewhile(lambda part: b"." not in part and printable(part) not in DECISIONS, parts[2:])
+        prefixes = [b"/".join(parts[:end]) + b"/" for end in range(2, 3 + len(list(further)))]
         for prefix in [self._selection.directory] if self._selection.prefix else prefixes:
             if location := KeyLayout((), [prefix]).locate(key):
                 yield location
@@ -114,7 +123,7 @@ class DeletionSearch:
     def result(self) -> Deletion | None:
         """Return the first of the deletions, or None if none was found. Raises `RefusedError`."""
         deletions = sorted(self._deletions.values(), key=lambda deletion: deletion.revision)
-        if deletions and deletions[-1].time - deletions[0].time > MAX_DELETION_SPREAD:
+        if deletions and deletions[-1].time - deletions[0].ended_at > MAX_DELETION_SPREAD:
             raise RefusedError(
                 f"The objects were deleted at different times, from {timestamp(deletions[0].time)} to "
                 f"{timestamp(deletions[-1].time)}. Undo each deletion separately, or choose a time."

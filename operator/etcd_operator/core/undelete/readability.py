@@ -4,7 +4,9 @@ One unreadable object makes each list of its resource fail, and the API server c
 therefore overrides none of these checks.
 """
 
-from etcd_operator.core.keyspace.layout import CRDS, SYSTEM_NAMESPACE_KEY, Location
+from collections.abc import Container
+
+from etcd_operator.core.keyspace.layout import CRDS, SERVICES, SYSTEM_NAMESPACE_KEY, Location
 from etcd_operator.core.undelete.state import Candidate, Encoding, Undelete
 
 
@@ -51,3 +53,14 @@ def check_custom_version(state: Undelete, candidate: Candidate) -> str | None:
     if removed := sorted(versions - live.stored_versions):
         return f"its CRD no longer has {removed[0]} in status.storedVersions. Create it from its manifest."
     return None
+
+
+def check_conversion(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
+    """Without its webhook, lists of a CRD fail. That also stalls the garbage collector and namespace deletions."""
+    definition = candidate.stored.definition if candidate.stored else None
+    if definition is None or not definition.conversion_service:
+        return None
+    key = Location(state.scope.prefix, SERVICES).key(definition.conversion_service)
+    if key in returning or key in state.comparison.live:
+        return None
+    return f"its conversion webhook, {state.comparison.describe(key)}, does not exist. Bring that back first."

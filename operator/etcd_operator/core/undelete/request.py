@@ -28,6 +28,11 @@ def deletion_query(restore: EtcdKeyRestore) -> DeletionQuery | None:
     return DeletionQuery(selection=selection, requested_at=created_at + timedelta(seconds=1))
 
 
-def pod_name(restore: EtcdKeyRestore) -> str:
-    """Return the name of the pod that previews or writes. Its log lists all keys."""
+def preview_pod_name(restore: EtcdKeyRestore) -> str:
+    """The log of this pod lists all keys that a confirmation allows."""
+    return store_pod_name(restore, "preview")
+
+
+def writer_pod_name(restore: EtcdKeyRestore) -> str:
+    """The log of this pod lists all keys that it has created."""
     return store_pod_name(restore, "keys")

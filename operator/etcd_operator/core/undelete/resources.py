@@ -13,11 +13,11 @@ class Returns(Enum):
     """When an object returns. Naming it satisfies every condition except that of `NEVER`."""
 
     ALWAYS = auto()
-    #: It has finished or is suspended.
+    #: It is a pod or a Job that has finished, or a suspended CronJob.
     IF_IDLE = auto()
     #: It is idle, or the source is the moment before the deletion.
     IF_IDLE_OR_EXACT = auto()
-    #: The source is the moment before the deletion, or its namespace returns too and so has nothing alive.
+    #: The source is the moment before the deletion, or its namespace has no pods.
     IF_EXACT_OR_ALONE = auto()
     IF_NAMED = auto()
     NEVER = auto()
@@ -63,7 +63,7 @@ DECISIONS: Final = {
     "horizontalpodautoscalers": Decision(Returns.IF_EXACT_OR_ALONE, "it can scale a running workload down."),
     "jobs": Decision(Returns.IF_IDLE, "it is not known to have finished, and would run again."),
     "limitranges": _LIMIT,
-    "poddisruptionbudgets": _PASSIVE,
+    "poddisruptionbudgets": Decision(Returns.IF_EXACT_OR_ALONE, "it can keep running pods from being evicted."),
     "pods": Decision(Returns.IF_IDLE, "it would run again on its old node."),
     "podtemplates": _PASSIVE,
     "replicasets": _CHECKED,
@@ -85,7 +85,7 @@ DECISIONS: Final = {
     "endpoints": _CHECKED,
     "endpointslices": _CHECKED,
     "ingressclasses": _CLASS,
-    "ingresses": Decision(Returns.IF_EXACT_OR_ALONE, "it can expose a running workload, or take over its host name."),
+    "ingresses": Decision(Returns.IF_EXACT_OR_ALONE, "it can expose a running workload.", needs_content=True),
     "ipaddresses": _REPORT,
     "networkpolicies": Decision(Returns.IF_EXACT_OR_ALONE, "it can cut off or expose running pods."),
     "servicecidrs": Decision(Returns.IF_NAMED, "another network may have its addresses by now."),

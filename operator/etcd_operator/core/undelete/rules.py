@@ -4,10 +4,10 @@ A check returns the obstacle that keeps an object from returning, or None. The o
 colon in the preview.
 """
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from etcd_operator.core.keyspace.changes import Change, Changes
-from etcd_operator.core.keyspace.layout import NAMESPACES, SERVICES, SYSTEM_NAMESPACE_KEY, Location, name_of, printable
+from etcd_operator.core.keyspace.layout import SERVICES, SYSTEM_NAMESPACE_KEY, name_of, printable
 from etcd_operator.core.keyspace.objects import StoredObject
 from etcd_operator.core.keyspace.selection import RefusedError
 from etcd_operator.core.kube.timestamps import timestamp
@@ -40,7 +40,7 @@ def plan_undelete(state: Undelete) -> Changes:
         writes=[Change.creation(key, comparison.selected[key]) for key in ordered],
         skipped=[key for key in comparison.selected if key not in returning],
         obstacles=obstacles | dict(_describe_existing(state)),
-        warnings=list(_find_warnings(state, returning)),
+        warnings=list(_find_warnings(state, returning, obstacles)),
         refusal=_describe_living_container(state, ordered),
     )
 
@@ -69,7 +69,10 @@ def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
             yield key, "it exists."
 
 
-def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate]) -> Iterator[str]:
+def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate], skipped: Iterable[bytes]) -> Iterator[str]:
+    has_workloads = any(candidate.resource in ADOPTED_RESOURCES for candidate in returning.values())
+    if has_workloads and "networkpolicies" in map(state.comparison.resource_of, skipped):
+        yield "Workloads return, but a NetworkPolicy that may protect them is left out."
     if not state.is_exact and not state.scope.named >= returning.keys():
         yield "Objects that were deleted on purpose since the backup return too. Check the list for revoked access."
     if any(candidate.is_custom for candidate in returning.values()):
@@ -151,7 +154,7 @@ def _check_decision(state: Undelete, candidate: Candidate) -> str | None:
     if decision.needs_content and stored is None:
         return candidate.unless_named("it is encrypted, so it cannot be checked for conflicts.")
     is_idle = stored is not None and stored.is_idle
-    is_alone = Location(state.scope.prefix, NAMESPACES).key(candidate.location.namespace) not in state.comparison.live
+    is_alone = not state.live_objects("pods", candidate.location.namespace)
     is_allowed = {
         Returns.ALWAYS: True,
         Returns.IF_IDLE: is_idle,
@@ -170,14 +173,23 @@ def _check_addresses(state: Undelete, candidate: Candidate) -> str | None:
     return None
 
 
+def _check_hosts(state: Undelete, candidate: Candidate) -> str | None:
+    """Of two Ingresses with the same rule, a controller usually prefers the older one."""
+    hosts = candidate.stored.hosts if candidate.stored else frozenset()
+    for key, live in state.newcomers["ingresses"].items() if hosts else ():
+        if live is None or live.hosts & hosts:
+            return candidate.unless_named(f"it can take a host name from the new {state.comparison.describe(key)}.")
+    return None
+
+
 def _check_adopts_nothing(state: Undelete, candidate: Candidate) -> str | None:
     """A workload replaces or scales down what it adopts, unless that is exactly what its deletion has orphaned."""
     workload, adopted = candidate.stored, ADOPTED_RESOURCES.get(candidate.resource, "")
     for key, live in state.live_objects(adopted, candidate.location.namespace).items():
         if live and (live.controller_uid or live.is_idle or live.deleted_at):
             continue
-        if live is None or workload is None:
-            return candidate.unless_named(f"it may take over current {adopted}, which encryption hides.")
+        if live is None or workload is None or not workload.selector:  # It is encrypted, or has only expressions.
+            return candidate.unless_named(f"it may take over {state.comparison.describe(key)}.")
         old = state.backed_up(key)
         was_orphaned = state.is_exact and old is not None and (old.uid, old.controller_uid) == (live.uid, workload.uid)
         if _adopts(workload, live) and not was_orphaned:
@@ -202,6 +214,7 @@ _OBJECT_CHECKS = (
     _check_not_terminating,
     volumes.check_disk,
     _check_addresses,
+    _check_hosts,
     _check_adopts_nothing,
     _check_not_adopted,
     _check_decision,
@@ -248,4 +261,6 @@ _DEPENDENCY_CHECKS = (
     _check_owners,
     volumes.check_claim_of_volume,
     volumes.check_volume_of_claim,
+    volumes.check_claims_of_stateful_set,
+    readability.check_conversion,
 )

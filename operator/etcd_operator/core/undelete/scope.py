@@ -25,7 +25,7 @@ from etcd_operator.core.keyspace.layout import (
 from etcd_operator.core.keyspace.objects import read_object
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.problem import list_names
-from etcd_operator.core.undelete.resources import is_resource
+from etcd_operator.core.undelete.resources import Returns, decision_for, is_resource
 
 #: A workload adopts each object of this other resource that matches its selector and has no controller.
 ADOPTED_RESOURCES: Final = {
@@ -85,7 +85,7 @@ def find_scope(backup: Mapping[bytes, KeyValue], selection: Selection, layout: K
     places = set(locations.values())
     if named:
         places = {place for place in places if not containers.isdisjoint(place.containers)}
-    places = _narrow(places, selection)
+    places &= _narrow(places | {locations[key] for key in named}, selection)
     requested = named | {key for key, location in locations.items() if location in places}
     key_by_uid, followers = _read_relations(backup, _possible_relatives(requested, locations))
     keys, pending = set(requested), list(requested)
@@ -165,7 +165,8 @@ def _possible_relatives(requested: Set[bytes], locations: Mapping[bytes, Locatio
     return {
         key: location
         for key, location in locations.items()
-        if location.resource != "events" and ("" in namespaces or location.namespace in ("", *namespaces))
+        if location.resource != "events"
+        and (not location.namespace or not namespaces.isdisjoint(("", location.namespace)))
     }
 
 
@@ -194,8 +195,11 @@ def ranges_to_compare(comparison: Comparison, scope: Scope) -> set[KeyRange]:
 
 
 def _related_places(place: Location) -> Iterable[Location]:
-    if place.resource == SERVICES:
+    if place.resource in (SERVICES, CRDS):
         return [Location(place.prefix, SERVICES)]
+    if decision_for(place.resource).returns is Returns.IF_EXACT_OR_ALONE:
+        pods = place._replace(resource="pods")
+        return [pods, Location(place.prefix, "ingresses")] if place.resource == "ingresses" else [pods]
     if place.resource == CLAIMS:
         return [Location(place.prefix, VOLUMES)]
     pairs = (pair for pair in ADOPTED_RESOURCES.items() if place.resource in pair)

@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import NamedTuple, Self
 
 from etcd_operator.core.keyspace.changes import Comparison, KeyFacts
-from etcd_operator.core.keyspace.layout import Location
+from etcd_operator.core.keyspace.layout import VOLUMES, Location
 from etcd_operator.core.keyspace.objects import StoredObject
 from etcd_operator.core.undelete.resources import is_custom
 from etcd_operator.core.undelete.scope import Scope
@@ -68,8 +68,8 @@ class Undelete:
 
     @cached_property
     def is_exact(self) -> bool:
-        """Whether this deletion explains all that is missing. It does not if it has been undone before."""
-        return self.is_before_deletion and not any(map(self.is_alive, self.scope.named))
+        """Whether this deletion explains all that is missing. An object that exists again may have lost more since."""
+        return self.is_before_deletion and self.scope.named.isdisjoint(self.comparison.live)
 
     def live(self, key: bytes) -> StoredObject | None:
         """Return the object in the running etcd, or None if it is missing or unreadable."""
@@ -100,3 +100,12 @@ class Undelete:
     def service_by_address(self) -> Mapping[str, bytes]:
         live = self.comparison.live.items()
         return {address: key for key, facts in live if facts.stored for address in facts.stored.addresses}
+
+    @cached_property
+    def newcomers(self) -> Mapping[str, Mapping[bytes, StoredObject | None]]:
+        """The live Ingresses and volumes that the backup lacks. The others share a host or a disk on purpose."""
+        found: dict[str, dict[bytes, StoredObject | None]] = {"ingresses": {}, VOLUMES: {}}
+        for key, facts in self.comparison.live.items():
+            if (resource := self.comparison.resource_of(key)) in found and not self.is_alive(key):
+                found[resource][key] = facts.stored
+        return found

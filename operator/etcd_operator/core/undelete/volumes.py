@@ -4,10 +4,11 @@ Kubernetes reclaims a PersistentVolume as soon as no claim has the UID in its `c
 or taken stays `Lost`, and keeps a StatefulSet from creating a new one. Each therefore returns only with the other.
 """
 
-from collections.abc import Container, Iterator
+import re
+from collections.abc import Container, Iterator, Mapping
 
-from etcd_operator.core.keyspace.layout import CLAIMS, VOLUMES, Location
-from etcd_operator.core.keyspace.objects import Volume
+from etcd_operator.core.keyspace.layout import CLAIMS, VOLUMES, Location, name_of
+from etcd_operator.core.keyspace.objects import StoredObject, Volume
 from etcd_operator.core.undelete.state import Candidate, Undelete
 
 _NEW_CLAIM_ADVICE = "Create the claim from its manifest, unless a StatefulSet does that."
@@ -19,7 +20,7 @@ def check_disk(state: Undelete, candidate: Candidate) -> str | None:
     volume = candidate.stored.volume if candidate.stored else None
     if volume is None:
         return "it is encrypted, so its disk and its claim are unknown. Create it from its manifest."
-    if other := next(_volumes_with_disk(state, volume), None):
+    if other := next(_volumes_with_disk(state.live_objects(VOLUMES), volume), None):
         return f"{state.comparison.describe(other)} may have the same disk."
     if not volume.is_retained:
         return candidate.unless_named("its reclaim policy has probably erased the disk.")
@@ -51,13 +52,28 @@ def check_volume_of_claim(state: Undelete, candidate: Candidate, returning: Cont
         return f"its volume does not return. {_NEW_CLAIM_ADVICE}"
     if live.volume.claim and live.volume.claim_uid != claim.uid:
         return f"its volume is reserved for another claim. {_NEW_CLAIM_ADVICE}"
-    # Volumes that already shared the disk in the backup, as on an NFS server, do so on purpose.
-    if other := next((other for other in _volumes_with_disk(state, live.volume) if not state.is_alive(other)), None):
+    if other := next(_volumes_with_disk(state.newcomers[VOLUMES], live.volume), None):
         return candidate.unless_named(f"the new {state.comparison.describe(other)} may have the same disk.")
+    if live.volume.claim and not live.volume.is_retained:
+        return "Kubernetes is about to erase its disk. Set the reclaim policy of its volume to Retain, and try again."
     return None
 
 
-def _volumes_with_disk(state: Undelete, volume: Volume) -> Iterator[bytes]:
-    for key, live in state.live_objects(VOLUMES).items():
+def check_claims_of_stateful_set(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
+    """An empty claim would take the name of one whose disk may still have the data."""
+    if candidate.resource != "statefulsets":
+        return None
+    directory = candidate.location._replace(resource=CLAIMS).directory
+    pattern = re.compile(re.escape(directory) + rb".+-" + re.escape(name_of(candidate.key).encode()) + rb"-\d+")
+    for key in filter(pattern.fullmatch, state.comparison.selected):
+        claim = state.backed_up(key)
+        has_disk = claim is None or state.is_alive(Location(state.scope.prefix, VOLUMES).key(claim.volume_name))
+        if has_disk and key not in returning and key not in state.comparison.live:
+            return candidate.unless_named(f"it would create an empty {state.comparison.describe(key)}.")
+    return None
+
+
+def _volumes_with_disk(volumes: Mapping[bytes, StoredObject | None], volume: Volume) -> Iterator[bytes]:
+    for key, live in volumes.items():
         if live is None or live.volume is None or live.volume.may_share_disk(volume):
             yield key

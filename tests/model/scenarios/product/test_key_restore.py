@@ -50,6 +50,10 @@ def outcome(world: Simulation) -> tuple[str, str]:
     return world.phase(*RESTORE), KubeObject(world.store.get(*RESTORE) or {}).condition("Ready").reason
 
 
+def pod_in_message(world: Simulation) -> str:
+    return str(world.status(*RESTORE)["message"].partition("The log of pod ")[2].split()[0])
+
+
 def test_missing_keys_return_only_after_the_confirmation(world: Simulation, backed_up: frozenset[str]) -> None:
     later = preview(world)
     world.settle()
@@ -58,8 +62,7 @@ def test_missing_keys_return_only_after_the_confirmation(world: Simulation, back
     confirm(world)
     assert world.is_ready(*RESTORE)
     assert keys(world) == backed_up | later
-    (pod,) = world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
-    assert f"The log of pod {pod['metadata']['name']}" in world.status(*RESTORE)["message"]
+    assert world.store.get("Pod", pod_in_message(world))
     world.user.delete(*RESTORE)
     world.settle()
     assert not world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
@@ -163,7 +166,8 @@ def test_withdrawal_stops_a_restore_whose_private_key_is_gone(world: Simulation)
     world.user.delete("Secret", world.user.specs[RESTORE]["decryption"]["identityRef"]["name"])
     world.user.edit(*RESTORE, confirm=None)
     world.settle()
-    assert (outcome(world), world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})) == (("Failed", "Canceled"), [])
+    (pod,) = world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+    assert (outcome(world), pod["metadata"]["name"]) == (("Failed", "Canceled"), pod_in_message(world))
 
 
 def test_source_is_not_deleted_before_the_restore_ends(world: Simulation, backed_up: frozenset[str]) -> None:

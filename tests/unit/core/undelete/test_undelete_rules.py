@@ -10,7 +10,7 @@ from etcd_operator.core.keyspace.changes import Changes
 from etcd_operator.core.keyspace.layout import KeyLayout
 from etcd_operator.core.keyspace.report import limit_refusal, parse_preview_log, preview_fields, preview_log
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
-from etcd_operator.core.keyspace.transactions import TransactionLimits, build_transactions
+from etcd_operator.core.keyspace.transactions import TransactionLimits, build_rounds, build_transactions
 from etcd_operator.core.undelete.scope import find_scope
 from support.keyspace import BACKUP, CRD, ENCRYPTED, WEB, Values, compare, pairs, stored, undelete
 
@@ -29,7 +29,7 @@ def without(*paths: str) -> dict[str, bytes]:
 
 
 NO_SHOP = without(*IN_SHOP)
-NEW_SHOP = NO_SHOP | {"namespaces/shop": stored("new")}
+NEW_SHOP = NO_SHOP | {"namespaces/shop": stored("new"), "pods/shop/running": stored("running", owner="new")}
 
 
 def created(changes: Changes) -> set[str]:
@@ -57,6 +57,7 @@ def test_namespace_returns_without_its_pods_and_events(selection: Selection) -> 
         (Selection(namespaces=("shop",), resources=("secrets",)), {"secrets/shop/token"}),
         (Selection(objects=("ns/shop",), resources=("secret",)), {"secrets/shop/token"}),
         (Selection(resources=("secrets",)), {"secrets/shop/token", "secrets/shopping/token"}),
+        (replace(named("cm/settings"), resources=("cm",)), {"configmaps/shop/settings"}),
         (named("cm/settings"), {"configmaps/shop/settings"}),
         (named("deployment.apps/web"), DEPLOYMENT),
         (named("crd/widgets.example.com"), {CRD, "example.com/widgets/shop/a"}),
@@ -116,7 +117,7 @@ def test_only_the_moment_before_a_deletion_rules_out_deliberate_ones() -> None:
     assert warns(SHOP, NO_SHOP, is_exact=False)
     assert not warns(SHOP, NO_SHOP, is_exact=True)
     assert not warns(named("cm/settings"), NEW_SHOP, is_exact=False)
-    assert warns(SHOP, NO_SHOP | {"namespaces/shop": stored("shop", note="undeleted earlier")}, is_exact=True)
+    assert warns(SHOP, NEW_SHOP, is_exact=True)
 
 
 @pytest.mark.parametrize(
@@ -208,8 +209,8 @@ def test_object_with_an_unknown_effect_returns_only_if_named(path: str, value: b
     [
         ({JOB: stored("x", status={"conditions": [{"type": "Failed", "status": "True"}]})}, NEW_SHOP, False),
         ({"cronjobs/shop/x": stored("x", spec={"suspend": True})}, NEW_SHOP, False),
-        ({"cronjobs/shop/x": stored("x"), "networkpolicies/shop/x": stored("y")}, NEW_SHOP, True),
-        ({"networkpolicies/shop/x": stored("x")}, NO_SHOP, False),
+        ({"cronjobs/shop/x": stored("x"), "networkpolicies/shop/x": stored("y")}, NO_SHOP, True),
+        ({"networkpolicies/shop/x": stored("x")}, NO_SHOP | {"namespaces/shop": stored("new")}, False),
         ({"services/specs/shop/x": stored("x"), "services/endpoints/shop/x": stored("y")}, NO_SHOP, False),
     ],
 )
@@ -236,6 +237,24 @@ def test_service_does_not_take_a_second_address_or_a_node_port(spec: dict[str, A
     service = stored("service", spec=spec)
     changes = undelete(SHOP, {"services/specs/other/web": service}, BACKUP | {SERVICE: service})
     assert (SERVICE in created(changes)) == is_restored
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_ingress_does_not_take_the_host_of_its_successor(is_new: bool) -> None:
+    old, other = ({f"ingress/{name}/x": stored(name, spec={"rules": [{"host": "a"}]})} for name in ("shop", "b"))
+    changes = undelete(SHOP, NO_SHOP | other, BACKUP | old | ({} if is_new else other))
+    assert ("ingress/shop/x" in created(changes)) != is_new
+
+
+def test_crd_returns_only_if_its_conversion_webhook_exists() -> None:
+    conversion = {"webhookClientConfig": {"service": {"namespace": "shop", "name": "web"}}}
+    backup, selection = BACKUP | {CRD: stored("crd", spec={"conversion": conversion})}, named("crd/widgets.example.com")
+    assert created(undelete(selection, without(CRD, WIDGET), backup)) == {CRD, WIDGET}
+    assert created(undelete(selection, without(CRD, WIDGET, SERVICE), backup)) == set()
+
+
+def test_preview_warns_of_workloads_without_their_network_policy() -> None:
+    assert "NetworkPolicy" in undelete(SHOP, NEW_SHOP, BACKUP | {"networkpolicies/shop/x": stored("x")}).warnings[0]
 
 
 # --- Volumes
@@ -271,6 +290,7 @@ BOTH = named("pvc/data", "pv/disk")
         (SHOP, {OTHER: volume("nfs", claim="")}, {VOLUME: volume(), OTHER: volume("nfs", claim="")}, {CLAIM}),
         (SHOP, {}, {}, {CLAIM, VOLUME}),
         (SHOP, ERASED, {}, set()),
+        (SHOP, ERASED, ERASED, set()),
         (BOTH, ERASED, {}, {CLAIM, VOLUME}),
         (BOTH, ERASED, {OTHER: volume("new")}, set()),
         (BOTH, {}, {OTHER: volume("new", awsElasticBlockStore={"volumeID": "aws://zone/vol-1"})}, set()),
@@ -292,7 +312,19 @@ def test_claim_and_volume_return_only_as_the_pair_that_has_the_disk(
     assert created(changes) & BOUND.keys() == expected
 
 
+@pytest.mark.parametrize(("live", "returns"), [(ERASED, False), ({VOLUME: volume()}, True), ({}, True)])
+def test_stateful_set_waits_for_a_claim_whose_disk_still_exists(live: Values, returns: bool) -> None:
+    backup = BACKUP | ERASED | {f"{CLAIM}-db-0": BOUND[CLAIM], "statefulsets/shop/db": stored("db")}
+    assert ("statefulsets/shop/db" in created(undelete(SHOP, {**NO_SHOP, **live}, backup))) == returns
+
+
 # --- The writes and the report
+
+
+def test_third_generation_and_volumes_have_later_rounds() -> None:
+    backup = BACKUP | BOUND | {"deployments/shop/web": stored("deployment", owner="a")}
+    _, *later = build_rounds(undelete(SHOP, NO_SHOP, backup).writes, compare(SHOP, {}).resource_of)
+    assert later == [{b"/registry/replicasets/shop/web"}, {b"/registry/persistentvolumes/disk"}]
 
 
 def transactions(max_operations: int) -> list[list[str]]:

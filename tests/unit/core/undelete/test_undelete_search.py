@@ -39,7 +39,7 @@ def test_last_deletion_begins_with_its_first_write(values: list[bytes | None], e
 
 
 def test_namesakes_are_ignored() -> None:
-    others = ("/registry/example.com/namespaces/shop", "/registry/pods/shop/shop")
+    others = ("/registry/example.com/namespaces/shop", "/registry/pods/namespaces/shop")
     assert start(search((1, SHOP, None), *((2, key, None) for key in others))) == 1
     assert start(search((1, SHOP, None), (2, "/blue/namespaces/shop", None), prefix="/registry")) == 1
 
@@ -55,11 +55,15 @@ def test_search_ends_at_a_backup_unless_the_object_is_known_to_have_been_termina
 
 def test_objects_must_be_from_one_accident() -> None:
     job, objects = "/registry/jobs/shop/x", ("ns/shop", "job/x")
-    assert start(search((20, SHOP, TERMINATING), (21, job, None), (90, SHOP, None), objects=objects)) == 20
+    assert start(search((20, SHOP, TERMINATING), (60, job, None), (90, SHOP, None), objects=objects)) == 20
     with pytest.raises(RefusedError, match="different times"):
         start(search((1, job, None), (90, SHOP, None), objects=objects))
 
 
-def test_encryption_hides_when_the_deletion_of_a_namespace_began() -> None:
+def test_encryption_hides_when_a_deletion_with_finalizers_began() -> None:
     with pytest.raises(RefusedError, match="Choose a time"):
         search((1, SHOP, ENCRYPTED), (2, SHOP, None))
+    claim, secret = "/registry/persistentvolumeclaims/shop/x", "/registry/secrets/shop/x"
+    with pytest.raises(RefusedError, match="Choose a time"):
+        search((1, claim, ENCRYPTED), (2, claim, None), objects=("ns/shop", "pvc/x"))
+    assert start(search((1, secret, ENCRYPTED), (2, secret, None), objects=("ns/shop", "secret/x"))) == 2
