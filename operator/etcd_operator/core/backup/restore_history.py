@@ -34,6 +34,7 @@ MAX_REQUEST_ENTRIES_BYTES = 2000
 _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted))?")
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
 _REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
+_GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 
@@ -158,8 +159,15 @@ def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
 
 
 def request_entries(history: Iterable[str]) -> tuple[str, ...]:
-    """Return the entries of EtcdRestores, up to `MAX_REQUEST_ENTRIES_BYTES`. Those that replaced data come first."""
-    entries = sorted(filter(_REQUEST_ENTRY.fullmatch, history), key=lambda entry: ("/" in entry, entry))
+    """Return the entries of EtcdRestores, up to `MAX_REQUEST_ENTRIES_BYTES`.
+
+    Names that the plugin has generated are dropped first, because they are not in Git. Failures and rollbacks are next.
+    """
+
+    def rank(entry: str) -> tuple[bool, bool, str]:
+        return bool(_GENERATED_NAME.search(entry)), "/" in entry, entry
+
+    entries = sorted(filter(_REQUEST_ENTRY.fullmatch, history), key=rank)
     sizes = accumulate(len(entry) + 1 for entry in entries)
     return tuple(entry for entry, size in zip(entries, sizes, strict=True) if size <= MAX_REQUEST_ENTRIES_BYTES)
 

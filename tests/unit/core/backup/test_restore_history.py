@@ -14,6 +14,7 @@ def test_only_requests_are_inherited() -> None:
 
 def test_long_history_fits_into_the_result_of_a_download() -> None:
     history = ["z-0123abcd", *(f"restore-{number:08x}/abandoned" for number in range(2000))]
+    history += (f"a-20260101-{number:06}-0123abcd" for number in range(100))
     names = {"name": "n" * 63, "namespace": "n" * 63, "members": ("m" * 63,) * 7}
     manifest = backup("a1", 0, 10**14, problem="", keys=100_000, **names).manifest
     assert manifest is not None
