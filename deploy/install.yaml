@@ -3702,8 +3702,8 @@ spec:
                     backup
                   rule: '!has(self.decryption) || has(self.from)'
                 - fieldPath: .startEmptyIfNoBackup
-                  message: requires spec.bootstrap.from with only store or scheduleRef, which selects the latest
-                    data
+                  message: requires spec.bootstrap.from with only store or scheduleRef. To name a point, remove
+                    this field
                   rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)
                     && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)'
                 - fieldPath: .startEmptyIfNoBackup

@@ -127,6 +127,8 @@ def next_steps(overview: Overview) -> list[NextStep]:
         steps.append(("Follow the progress", f"etcd status {name} --watch"))
     elif Reason.UNEXPECTED_DATA in reasons and cluster.status.bootstrap is None:
         steps += _initial_data_steps(overview)
+    elif Reason.BACKUP_UNAVAILABLE in reasons and cluster.status.bootstrap is None:
+        steps.append(("Correct spec.bootstrap, unless the message names another cause", f"edit etcdcluster {name}"))
     else:
         steps += _member_steps(overview)
     if Reason.FENCED in reasons and not overview.migrations:

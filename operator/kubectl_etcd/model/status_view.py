@@ -102,6 +102,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
     if status.endpoints and status.endpoints.client:
         yield "Endpoint", "\n".join((status.endpoints.client, *(status.endpoints.external or ())))
     yield "Database", _database(overview)
+    if status.restore and status.restore.phase == "Skipped":
+        yield "Initial data", Text(status.restore.message, "yellow")
     if status.defragmentation and (defragmentation := _defragmentation(status.defragmentation, overview.now)):
         yield "Defragmentation", defragmentation
     yield "Alarms", _alarms(overview)

@@ -41,8 +41,8 @@ class Backup:
     cluster_id: str = ""
     #: The digest of the snapshot. If it is empty, staging pods report the name of the backup instead.
     sha256: str = ""
-    #: What the download has reported about the EtcdRestores in the backup's history.
-    requests: str = ""
+    #: What the download has reported of the backup's restore history.
+    inherited: str = ""
 
     @property
     def keys(self) -> frozenset[str]:
@@ -122,7 +122,7 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
         result |= {"etcd_version": backup.version, "auth_enabled": backup.auth_enabled}
         result |= {"snapshot_sha256": backup.sha256 or name, "cluster_id": backup.cluster_id}
-        result |= {"requests": backup.requests}
+        result |= {"inherited": backup.inherited}
     else:
         source = _old_data(commands["source"], volume, etcd)
         if any(source is item for item in backups.unreadable_data):

@@ -223,3 +223,8 @@ def test_only_next_step_of_a_hibernated_cluster_is_to_resume() -> None:
     hibernated = cluster({"hibernation": "Enabled"}, phase="Hibernated", members=members, conditions=conditions)
     steps = next_steps(replace(HEALTHY, cluster=hibernated, pods=[]))
     assert [step.command for step in steps] == ["kubectl etcd resume a -n team --context=prod"]
+
+
+def test_empty_start_is_shown_although_the_cluster_is_ready() -> None:
+    restore = {"id": "bootstrap", "phase": "Skipped", "message": "It started empty.", "since": "2026-01-01T00:00:00Z"}
+    assert "It started empty." in show(cluster=cluster(restore=restore))

@@ -27,7 +27,7 @@ from etcd_operator.agent.store.interface import Readable, SegmentStore
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import format_history, request_entries
+from etcd_operator.core.backup.restore_history import format_history, inherited_entries
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, SCRATCH_TLS, ErrorCode
 
 #: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods if less is free
@@ -71,7 +71,7 @@ async def fetch(
     finally:
         downloaded.unlink(missing_ok=True)
         merged.unlink(missing_ok=True)
-    return (result or manifest).to_result() | {"requests": format_history(request_entries(manifest.history))}
+    return (result or manifest).to_result() | {"inherited": format_history(inherited_entries(manifest.history))}
 
 
 async def _download(

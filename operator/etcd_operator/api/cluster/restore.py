@@ -125,7 +125,7 @@ class BootstrapSpec(ApiModel):
         ),
         Rule(
             f"!self.startEmptyIfNoBackup || has(self.from) && {is_latest_source('self.from')}",
-            "requires spec.bootstrap.from with only store or scheduleRef, which selects the latest data",
+            "requires spec.bootstrap.from with only store or scheduleRef. To name a point, remove this field",
             field_path=".startEmptyIfNoBackup",
         ),
         Rule(

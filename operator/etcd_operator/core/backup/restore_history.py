@@ -8,14 +8,15 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
 - `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
+- `CLUSTER_ID/source`: a restored backup descends from this etcd cluster.
 - `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
-from it inherits those of the requests, because their EtcdRestores can return from Git after all volumes were lost.
+from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import accumulate
@@ -28,13 +29,15 @@ ACCEPTED_SUFFIX = "/accepted"
 MAX_HISTORY_ENTRIES = 2000
 #: Each backup passes on this many acceptances from the annotations of earlier ones.
 MAX_ACCEPTANCES = 16
-#: The entries of requests return in the termination message of a staging pod, which has 4,096 bytes for all results.
+#: Inherited entries return in the termination message of a staging pod, which has 4,096 bytes for all results.
 MAX_REQUEST_ENTRIES_BYTES = 2000
+MAX_INHERITED_ANCESTORS = 16
 
 _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted))?")
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
 _REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
 _GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
+_CLUSTER_ID = re.compile(r"[0-9a-f]{1,16}|unknown-[0-9a-z]{1,16}")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 
@@ -170,6 +173,12 @@ def request_entries(history: Iterable[str]) -> tuple[str, ...]:
     entries = sorted(filter(_REQUEST_ENTRY.fullmatch, history), key=rank)
     sizes = accumulate(len(entry) + 1 for entry in entries)
     return tuple(entry for entry, size in zip(entries, sizes, strict=True) if size <= MAX_REQUEST_ENTRIES_BYTES)
+
+
+def inherited_entries(history: Collection[str]) -> tuple[str, ...]:
+    """Return the entries for a cluster that is restored from a backup with this history."""
+    ancestors = sorted(filter(_CLUSTER_ID.fullmatch, former_cluster_ids(history) | source_cluster_ids(history)))
+    return (*request_entries(history), *(item + SOURCE_SUFFIX for item in ancestors[:MAX_INHERITED_ANCESTORS]))
 
 
 def request_key(request: str, *, rollback: bool) -> str:

@@ -397,6 +397,22 @@ def test_same_restore_serves_each_disaster_and_can_be_rolled_back(world: Simulat
     assert (world.phase("EtcdRestore", "a-back"), world.keys("a")) == ("RolledBack", frozenset())
 
 
+@pytest.mark.slow
+def test_backup_from_before_two_rebuilds_is_still_the_clusters_own(world: Simulation) -> None:
+    start_production(world)
+    first, expected = world.bucket.history[-1].manifest.name, world.keys("a")
+    for _ in range(2):
+        recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+        write_and_store(world, 1)
+    world.user.delete_all_keys("a")
+    request(world, "EtcdKeyRestore", FROM_SCHEDULE | {"name": first})
+    assert world.keys("a") == expected
+    request(world, "EtcdRestore", FROM_SCHEDULE | {"name": first})
+    world.wait_for_scheduled_backups(2)
+    world.settle()
+    assert world.is_ready(*SCHEDULE), world.describe()
+
+
 # --- Objects vanish from the store
 
 

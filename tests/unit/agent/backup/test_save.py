@@ -92,7 +92,7 @@ async def test_complete_backup_survives_concurrent_save_with_same_name(
     with pytest.raises(AgentError, match="Choose another name") as refused:
         await late
     assert not refused.value.retryable
-    assert await fetch(store, "daily", tmp_path / "snapshot.db") == result | {"requests": ""}
+    assert await fetch(store, "daily", tmp_path / "snapshot.db") == result | {"inherited": ""}
     assert (tmp_path / "snapshot.db").read_bytes() == snapshot("e1")
     assert await store.get("daily.uid-two.db.zst") is None
 
@@ -109,7 +109,7 @@ async def test_deleting_failed_backup_spares_concurrent_save_with_same_name(tmp_
 
     store.create = after_a_deletion  # type: ignore[method-assign]
     result = await running
-    assert await fetch(store, "daily", tmp_path / "snapshot.db") == result | {"requests": ""}
+    assert await fetch(store, "daily", tmp_path / "snapshot.db") == result | {"inherited": ""}
 
 
 async def test_phase_is_opening_until_store_responds(sources: Sources, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -113,7 +113,7 @@ async def test_result_does_not_depend_on_the_segments_that_hold_the_revisions(re
 async def test_base_that_has_the_revision_is_the_result(replay: Replay, revision: int) -> None:
     replay.history.write_randomly(random.Random(1), 5)
     base = await replay.history.save_base(replay.store, revision=4)  # etcd accepted writes while the snapshot began.
-    assert await replay.fetch(revision) == base.to_result() | {"requests": ""}
+    assert await replay.fetch(revision) == base.to_result() | {"inherited": ""}
     assert hashlib.sha256(replay.path.read_bytes()).hexdigest() == base.snapshot_sha256
 
 

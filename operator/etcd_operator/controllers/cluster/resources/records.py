@@ -216,8 +216,8 @@ class PendingRestore:
     keys: int | None = None
     #: The ID of the etcd cluster that was backed up, or "" for a rollback or an imported snapshot.
     source_cluster_id: str = ""
-    #: The entries of the EtcdRestores in the backup's restore history.
-    source_requests: tuple[str, ...] = ()
+    #: The entries that the backup adds to the restore history.
+    inherited: tuple[str, ...] = ()
     problem: str = ""
     incompatible: bool = False
 

@@ -38,7 +38,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork, lineage
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -195,7 +195,8 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_i
     applied = state.applied
     entries = {restore.key, _describe_fork(state, restore, cluster_id).entry}
     # The same manifest can serve each disaster. How it ended last time says nothing about this time.
-    entries.update(entry for entry in restore.source_requests if entry.partition("/")[0] != restore.id)
+    known = {restore.id, *lineage(applied.cluster_id, applied.restore_history)}
+    entries.update(entry for entry in restore.inherited if entry.partition("/")[0] not in known)
     if (request := pending_restore_request(state)) and request.accepted_at:
         entries.add(Acceptance(cluster_id=cluster_id, time=request.accepted_at).entry)
     if applied.bootstrapped:

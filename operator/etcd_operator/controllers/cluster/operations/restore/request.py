@@ -221,5 +221,8 @@ def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | Non
         )
     # The claims list the pre-restore data only at the end of the switch, and no rollback starts before then.
     if restored.phase != "Switching" and not rollback_sources(state):
-        return "The pre-restore data is no longer available (retention: spec.healing.oldDataRetention)."
+        return (
+            "The pre-restore data is no longer available. Its volumes were lost, or spec.healing.oldDataRetention "
+            "has ended."
+        )
     return None

@@ -204,7 +204,7 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
         latest_revision=backup.latest_revision if backup else 0,
         keys=backup.keys if backup else None,
         source_cluster_id=backup.cluster_id if backup else "",
-        source_requests=backup.requests if backup else (),
+        inherited=backup.inherited if backup else (),
     )
     stop = record_restore(applied, stopping, "All volumes are staged. Stopping the members.")
     checks = (check for member in state.membership.healthy for check in pod_checks(state, member))

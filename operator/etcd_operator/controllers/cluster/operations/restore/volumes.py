@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
 from etcd_operator.core.backoff import Backoff
-from etcd_operator.core.backup.restore_history import request_entries, split_history
+from etcd_operator.core.backup.restore_history import inherited_entries, split_history
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -46,7 +46,7 @@ class DownloadedBackup:
     The snapshot's revision is between `revision` and `latest_revision`, inclusive.
     `keys` is the key count at `revision`, or `None` if an imported snapshot has too many to count.
     `cluster_id` is that of the etcd cluster that was backed up, or "" for an imported snapshot.
-    `requests` has the entries of the EtcdRestores in its restore history.
+    `inherited` has the entries that it adds to the restore history.
     """
 
     revision: int
@@ -56,7 +56,7 @@ class DownloadedBackup:
     sha256: str
     is_auth_enabled: bool
     cluster_id: str
-    requests: tuple[str, ...]
+    inherited: tuple[str, ...]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -96,7 +96,10 @@ def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str)
     """Return the staging progress of a member's volume."""
     names, objects = state.applied.names, state.observed.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.staging_pod(member))
-    if claim is None or claim.is_terminating or not claim.is_bound:
+    if claim is not None and claim.is_terminating:
+        problem = f"Claim {claim.name} was deleted. A new one follows when pod {member} ends, which erases its data."
+        return StagingVolume(member=member, claim=None, pod=pod, problem=problem)
+    if claim is None or not claim.is_bound:
         return StagingVolume(member=member, claim=None, pod=pod, problem="The volume is not available yet.")
     if claim.annotations.get(n.CLUSTER_ID, "") not in ("", state.applied.cluster_id):
         return StagingVolume(
@@ -184,7 +187,7 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
             sha256=str(status.result["snapshot_sha256"]),
             is_auth_enabled=bool(status.result.get("auth_enabled")),
             cluster_id=cluster_id if re.fullmatch("[0-9a-f]{1,16}", cluster_id) else "",
-            requests=request_entries(split_history(str(status.result.get("requests", "")))),
+            inherited=inherited_entries(split_history(str(status.result.get("inherited", "")))),
         )
     except (ValueError, KeyError, TypeError):
         return None
