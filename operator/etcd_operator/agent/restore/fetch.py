@@ -86,7 +86,10 @@ async def _download(
     except (DamagedError, ObjectNotFoundError) as error:
         message = f"Backup {manifest.name} is damaged. {error}"
         if target:
-            message += f" To start from an earlier one, set from.name, and set from.revision to {target.revision}."
+            message += (
+                " Another backup may reach the same point. Find one among the store's backups, set "
+                f"from.name, and set from.revision to {target.revision}."
+            )
         raise AgentError(ErrorCode.BACKUP_DAMAGED, message, retryable=False) from error
 
 

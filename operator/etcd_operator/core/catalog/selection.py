@@ -19,7 +19,7 @@ from etcd_operator.core.continuous.segments import from_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import list_names, sentences
 from etcd_operator.core.undelete.deletions import DeletionQuery
 
 #: A termination message has room for this many candidates.
@@ -114,7 +114,14 @@ def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
         return _refuse(
             ErrorCode.STORE_EMPTY, "The store has no backup. Check its prefix or path, or use another source."
         )
+    clusters = sorted({manifest.cluster_key for manifest in catalog.manifests})
     catalog = query.part_of(catalog)
+    if clusters and not catalog.backups and not catalog.recording.spans:
+        return _refuse(
+            ErrorCode.BACKUP_NOT_FOUND,
+            f"The store has no backup of {query.cluster.key}, only of {list_names(clusters, limit=3)}.",
+            "Check its prefix or path. To restore another cluster's data, name the store instead of the schedule.",
+        )
     if query.name:
         return _select_named(catalog, query)
     if query.target != Target():

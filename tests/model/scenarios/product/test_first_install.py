@@ -147,6 +147,7 @@ def test_retained_volumes_of_an_empty_start_report_no_skipped_backup(world: Simu
         apply_manifests(world, source)
         world.settle()
         assert (keys(world), degraded_reason(world)) == (expected, reason)
+        assert world.status(*CLUSTER).get("restore", {}).get("phase") != "Skipped"
 
 
 @pytest.mark.parametrize("first", [{}, {"from": FROM_STORE, "startEmptyIfNoBackup": True}], ids=["none", "other"])

@@ -390,3 +390,7 @@ def test_time_that_only_a_drill_has_recorded_needs_a_name() -> None:
     assert candidates(stored, query(target=target)) == [(name_at(60), 300)]
     assert point(stored, query(name=name_at(61), target=target)) == (name_at(61), None)
     assert point(stored, query("d1", target=target)) == (name_at(61), None)
+
+
+def test_schedule_in_another_namespace_names_the_cluster_that_has_backups() -> None:
+    assert "only of ns/a" in refusal(catalog(*PRODUCTION), query(key="drill/a", schedule="s")).message

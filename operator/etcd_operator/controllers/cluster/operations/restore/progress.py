@@ -116,11 +116,13 @@ def build_restore_progress(state: ClusterState) -> RestoreProgress | None:
     return _with_initial_source(state, progress) if progress.id == BOOTSTRAP_REQUEST_ID else progress
 
 
-def _progress_of_empty_start(state: ClusterState) -> RestoreProgress:
+def _progress_of_empty_start(state: ClusterState) -> RestoreProgress | None:
     """The store is observed only until the bootstrap, so its URL remains only in the previous message."""
     url, previous = state.observed.initial_data.empty_store, state.observed.cluster.status.restore
     if previous and previous.phase == "Skipped":
         return previous
+    if state.applied.bootstrapped and not url:
+        return None  # An earlier EtcdCluster started empty. This one has adopted its volumes, with all later writes.
     message = (
         f"The cluster started empty, because {url or 'the store of spec.bootstrap.from'} had no backup. If you "
         "expected data, check the store's prefix, and create an EtcdRestore from the right one."
