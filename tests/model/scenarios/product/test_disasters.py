@@ -413,6 +413,40 @@ def test_backup_from_before_two_rebuilds_is_still_the_clusters_own(world: Simula
     assert world.is_ready(*SCHEDULE), world.describe()
 
 
+@pytest.mark.slow
+def test_restore_that_failed_after_the_last_base_does_not_run_after_a_rebuild(world: Simulation) -> None:
+    start_production(world)
+    world.user.edit(*CLUSTER, paused=True)
+    world.user.restore("a-old", FROM_SCHEDULE | {"name": world.bucket.history[-1].manifest.name})
+    world.settle()
+    assert world.phase("EtcdRestore", "a-old") == "Failed"
+    world.user.edit(*CLUSTER, paused=False)
+    world.run(20, seconds=5)
+    expected = write_and_store(world)
+    recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+    world.user.apply_again("EtcdRestore", "a-old")
+    world.settle()
+    assert (world.phase("EtcdRestore", "a-old"), world.keys("a")) == ("Skipped", expected)
+
+
+@pytest.mark.parametrize("has_run", [True, False], ids=["after a run", "before the first run"])
+@pytest.mark.sampled(every=2)
+def test_rebuild_before_the_next_run_does_not_undo_a_restore(world: Simulation, has_run: bool) -> None:
+    world.user.create_cluster("a")
+    world.settle()
+    world.user.fill("a", 100)
+    world.user.schedule("a", 3, continuous={"enabled": False})
+    world.wait_for_scheduled_backups(int(has_run))
+    world.user.back_up("a-good")
+    world.settle()
+    expected = world.keys("a")
+    world.user.fill("a", 5)
+    world.user.restore("a-back", {"backupRef": {"name": "a-good"}})
+    world.settle()
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+    assert world.keys("a") == expected
+
+
 # --- Objects vanish from the store
 
 

@@ -21,6 +21,7 @@ from etcd_operator.controllers.schedule.state.recording import (
     should_record,
 )
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.restore_history import forks, former_cluster_ids, request_entries
 from etcd_operator.core.continuous.segments import Recording, Span
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
@@ -106,7 +107,7 @@ def _describe_obstacle(observed: Observation) -> str:
 
 
 def find_extra_base(observed: Observation) -> Run | None:
-    """Return a backup to take if the recorded revisions have no sufficient base, or if the last backup is lost."""
+    """Return a backup if the recording has no sufficient base, the last one is lost, or a restore has ended."""
     if observed.running_backups or not _needs_base(observed):
         return None
     not_before = next_base_time(observed)
@@ -114,10 +115,28 @@ def find_extra_base(observed: Observation) -> Run | None:
 
 
 def _needs_base(observed: Observation) -> bool:
+    if _has_unstored_restore(observed):
+        return True
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
     can_run = not observed.is_suspended and observed.cluster_spec is not None
     return can_run and any(backup.is_missing or backup.is_damaged for backup in observed.backups[-1:])
+
+
+def _has_unstored_restore(observed: Observation) -> bool:
+    """Whether an EtcdRestore has ended since the last backup. Only a backup takes its outcome to the store.
+
+    Until then, a rebuild would return to the data that it has replaced, or let a failed one from Git run after all.
+    """
+    history = observed.cluster.restore_history or ()
+    if observed.is_suspended or not observed.cluster.is_settled:
+        return False
+    own_forks = forks(history)
+    is_first_data = len(own_forks) == 1 and own_forks[0].parent not in former_cluster_ids(history)
+    if not observed.backups and (is_first_data or not own_forks):
+        return False  # It may be a short drill. Its backup would make it look like the successor of the original.
+    stored = (backup.contents.history for backup in observed.backups if backup.completed)
+    return bool(set(request_entries(history)).difference(*stored))
 
 
 def next_base_time(observed: Observation) -> datetime | None:
