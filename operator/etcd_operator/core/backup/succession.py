@@ -89,7 +89,8 @@ class Contents:
         if remaining is None:
             return False
         if earlier.key_ages is not None:
-            return remaining < COLLAPSE_FRACTION * earlier.key_ages.keys
+            # The ages are read after the snapshot, so they can count keys that it does not have.
+            return remaining < COLLAPSE_FRACTION * min(earlier.key_ages.keys, earlier.keys)
         # Most of the earlier keys may have had a lease, so only a very small remainder suggests a loss.
         return remaining < min(COLLAPSE_FRACTION * earlier.keys, RANKS[-1])
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -394,3 +395,12 @@ def test_time_that_only_a_drill_has_recorded_needs_a_name() -> None:
 
 def test_schedule_in_another_namespace_names_the_cluster_that_has_backups() -> None:
     assert "only of ns/a" in refusal(catalog(*PRODUCTION), query(key="drill/a", schedule="s")).message
+
+
+@pytest.mark.parametrize("keys", [0, 3, 40])
+def test_keys_that_arrive_while_the_first_backup_runs_are_no_loss(keys: int) -> None:
+    """The ages are read after the snapshot, and a new API server writes its first objects at once."""
+    ages = KeyAges.of(range(2, 202))
+    first = backup("a1", 0, keys + 1, keys=keys, key_ages=ages)
+    assert point(catalog(first)) == (name_at(0), keys + 1)
+    assert point(catalog(first, backup("a1", 1, 201, keys=200, key_ages=ages))) == (name_at(1), 201)
