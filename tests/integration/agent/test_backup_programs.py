@@ -282,7 +282,7 @@ async def test_save_is_idempotent_and_does_not_overwrite_another_backup(bench: B
     other = await run("save", environ, bench.folder / "save.json")
     assert other.code == EXIT_PERMANENT
     assert "Choose another name" in other.output["error"]["message"]
-    assert (await bench.fetch("again", bench.folder / "s.db")).done == first
+    assert (await bench.fetch("again", bench.folder / "s.db")).done == {**first, "inherited": ""}
 
 
 @pytest.mark.merge

@@ -153,10 +153,10 @@ def test_every_kind_accepts_each_place_and_point(kubectl: Kubectl, place: Manife
     [
         ({"store": STORE}, ""),
         ({"scheduleRef": NAMED}, ""),
-        (None, "selects the latest data"),
-        ({"backupRef": NAMED}, "selects the latest data"),
-        ({"store": STORE, **NAMED}, "selects the latest data"),
-        ({"scheduleRef": NAMED, "time": TIME}, "selects the latest data"),
+        (None, "with only store or scheduleRef"),
+        ({"backupRef": NAMED}, "with only store or scheduleRef"),
+        ({"store": STORE, **NAMED}, "with only store or scheduleRef"),
+        ({"scheduleRef": NAMED, "time": TIME}, "with only store or scheduleRef"),
         ({"store": {"volume": {"claimName": "a"}}}, "requires an object store"),
     ],
 )
