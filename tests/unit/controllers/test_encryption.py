@@ -189,7 +189,7 @@ def test_adding_the_key_replaces_a_safety_snapshot_that_was_refused() -> None:
     world = encrypted_restore(**FROM_LOCATION)
     world.settle()
     refused = world.snapshot()
-    assert world.named("EtcdBackup", refused)["metadata"]["annotations"] == {RESTORE_SOURCE: BACKUP}
+    assert world.named("EtcdBackup", refused)["metadata"]["annotations"][RESTORE_SOURCE] == BACKUP
     world.change("EtcdBackup", refused, {"status": {"phase": "Failed", "message": "The backup is encrypted."}})
     world.settle()
     assert world.request() is None

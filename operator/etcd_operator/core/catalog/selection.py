@@ -10,6 +10,8 @@ from datetime import datetime, timedelta
 from typing import Any, Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.planned_restore import PlannedRestore
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
@@ -299,6 +301,8 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             "The latest history has never had a key, but an earlier one has. Choose one.",
             describe_histories(catalog, query, [hidden, heads[0]]),
         )
+    if refusal := _check_planned_restore(catalog, query, timelines, heads[0], point):
+        return refusal
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(
@@ -307,6 +311,27 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             *(_describe_point(candidate, query) for candidate in candidates),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
+
+
+def _check_planned_restore(
+    catalog: Catalog, query: Query, timelines: Timelines, head: Timeline, point: Point
+) -> Failed | None:
+    """Refuse a point that a restore may have replaced. The user would undo that restore unawares."""
+    own = (manifest for manifest in reversed(catalog.manifests) if timeline_of_backup(manifest) == head.name)
+    planned = next(filter(None, (PlannedRestore.parse(manifest.planned_restore) for manifest in own)), None)
+    if planned is None or head.cluster_id == query.cluster.cluster_id or head.last_time > planned.expires_at:
+        return None
+    if planned.request + ABANDONED_SUFFIX in timelines.histories[head.cluster]:
+        return None
+    source = _select_named(catalog, replace(query, name=planned.backup, target=Target(revision=planned.revision)))
+    if isinstance(source, Failed):
+        advice = "Repeat that restore, whose source is not available here, or choose the data from before it."
+    elif (source.base.cluster_id, source.revision) == (point.base.cluster_id, point.revision):
+        return None
+    else:
+        advice = f"Choose the data that it was restoring, or the data from before it. {_describe_point(source, query)}"
+    cause = "A restore began to replace the latest data, and no later backup shows its outcome."
+    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, _describe_point(point, query))
 
 
 def _describe_surprise(point: Point, head: Timeline) -> str:

@@ -447,6 +447,25 @@ def test_rebuild_before_the_next_run_does_not_undo_a_restore(world: Simulation, 
     assert world.keys("a") == expected
 
 
+@as_restore_and_bootstrap
+@pytest.mark.sampled(every=2)
+def test_rebuild_asks_if_no_backup_has_followed_a_restore(world: Simulation, kind: Kind) -> None:
+    start_production(world, is_recorded=False)
+    world.user.edit(*SCHEDULE, suspend=True)
+    world.settle()
+    expected = world.keys("a")
+    world.user.fill("a", 5)
+    world.user.restore("a-back", FROM_SCHEDULE)
+    world.settle()
+    lose_everything(world)
+    world.user.edit(*SCHEDULE, suspend=False)
+    if kind == "EtcdRestore":
+        start_empty(world)
+    restored, _ = request(world, kind, FROM_SCHEDULE)
+    assert request(world, kind, FROM_SCHEDULE | restored) == []
+    assert world.keys("a") == expected
+
+
 # --- Objects vanish from the store
 
 

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
+from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.continuous.windows import Target
 from model.simulator.product.downloads import Selection
 from model.simulator.product.timelines import Holdings, Point, Timeline
@@ -141,6 +142,7 @@ class SelectionCheck:
             not self._holdings.bases_for(expected)
             or self._has_unrecorded_writes(current, expected)
             or self._is_empty_beside_data(current)
+            or ("A restore began" in message and self._was_lost_during_restore(current, expected))
             or self._may_be_held(current, expected)
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
         )
@@ -155,6 +157,15 @@ class SelectionCheck:
         """Whether the cluster went back to a time when it was created again, and had no keys."""
         has_data = self._holdings.has_data
         return not any(has_data(item) for item, _ in current.ancestry()) and any(map(has_data, self._timelines))
+
+    def _was_lost_during_restore(self, current: Timeline, expected: Point) -> bool:
+        """Whether the cluster is gone, and stored its last file while an EtcdRestore could still change its data."""
+        restores = (PlannedRestore.parse(item.manifest.planned_restore) for item in self._holdings.backups(current))
+        return current.cluster_id != self._live_id and any(
+            self._holdings.last_time(current).replace(microsecond=0) <= restore.expires_at
+            and self._point_of(restore.backup, restore.revision) != expected
+            for restore in filter(None, restores)
+        )
 
     def _may_be_held(self, current: Timeline, expected: Point) -> bool:
         """Whether a client has deleted keys that a backup has, or whether that is unknown."""

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -230,6 +231,49 @@ def test_writes_of_a_timeline_without_a_base_are_not_skipped() -> None:
 
 def test_safety_snapshot_of_a_failed_restore_is_no_history() -> None:
     assert point(catalog(*PRODUCTION, backup("e1", 100, 50, safety_snapshot=True)), query("e1")) == (name_at(60), 300)
+
+
+# --- A restore that no backup has followed
+
+
+def safety_snapshot(source: str = name_at(0), revision: int = 150) -> StoredBackup:
+    planned = PlannedRestore(request="back-0123abcd", backup=source, revision=revision, expires_at=at(120))
+    return backup("a1", 90, 300, safety_snapshot=True, planned_restore=str(planned))
+
+
+@pytest.mark.parametrize("cluster_id", ["", "e1"], ids=["lost", "created again"])
+@pytest.mark.parametrize(
+    ("during_staging", "latest"),
+    [([], (90, 300)), ([segments("a1", 301, 310, 90, 95)], (90, 310)), ([backup("a1", 95, 310)], (95, 310))],
+    ids=["nothing", "writes", "backup"],
+)
+def test_data_that_a_restore_may_have_replaced_needs_a_choice(
+    cluster_id: str, during_staging: list[Any], latest: tuple[int, int]
+) -> None:
+    stored = catalog(*PRODUCTION, safety_snapshot(), *during_staging)
+    assert candidates(stored, query(cluster_id)) == [(name_at(0), 150), (name_at(latest[0]), latest[1])]
+
+
+def test_data_that_an_import_may_have_replaced_needs_a_choice() -> None:
+    assert candidates(catalog(*PRODUCTION, safety_snapshot("", 0))) == [(name_at(90), 300)]
+
+
+@pytest.mark.parametrize(
+    ("later", "cluster_id"),
+    [
+        (backup("a1", 95, 310), "a1"),
+        (backup("a1", 95, 310, history=("back-0123abcd/abandoned",)), ""),
+        (segments("a1", 301, 310, 90, 121), ""),
+        (backup("c1", 95, 310, history=forked("a1", 150, "c1", 92, replaced="a1")), ""),
+    ],
+    ids=["cluster exists", "failed", "expired", "completed"],
+)
+def test_restore_with_a_known_outcome_needs_no_choice(later: Any, cluster_id: str) -> None:
+    assert point(catalog(*PRODUCTION, safety_snapshot(), later), query(cluster_id))[1] == 310
+
+
+def test_restore_that_changed_nothing_needs_no_choice() -> None:
+    assert point(catalog(*PRODUCTION, safety_snapshot(name_at(60), 300)))[1] == 300
 
 
 # --- Forks

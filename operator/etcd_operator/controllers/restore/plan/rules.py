@@ -18,6 +18,7 @@ from etcd_operator.controllers.restore.plan import consent
 from etcd_operator.controllers.restore.plan.steps import set_request, submit
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
+from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
@@ -25,7 +26,7 @@ from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, sna
 from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.catalog.consent import with_consent
 from etcd_operator.core.kube.conditions import Event, find_condition
-from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
+from etcd_operator.core.kube.names import FINISHED_REQUEST, PLANNED_RESTORE, RESTORE_FINALIZER, Manifest
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Plan, update_metadata
 
@@ -293,10 +294,7 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
     readable = available is not None and (available.status == "True" or available.reason in _READ_ONLY_REASONS)
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
-        assert isinstance(observed.source, RestoreSource)
-        recipients = snapshot_recipients(observed.schedule_recipients, observed.source, observed.identity)
-        manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, observed.source, recipients)
-        create = Create(manifest=manifest, may_exist=True)
+        create = Create(manifest=_build_snapshot(observed), may_exist=True)
         return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
     if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
         return None
@@ -310,6 +308,22 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
     )
     transient = not _is_down(observed, cluster)
     return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=transient, requeue_after=5.0)
+
+
+def _build_snapshot(observed: Observation) -> Manifest:
+    source = observed.source
+    assert isinstance(source, RestoreSource)
+    recipients = snapshot_recipients(observed.schedule_recipients, source, observed.identity)
+    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
+    if observed.expires_at:
+        planned = PlannedRestore(
+            request=observed.id,
+            backup=source.location.name or "",
+            revision=source.revision or 0,
+            expires_at=observed.expires_at,
+        )
+        manifest["metadata"]["annotations"][PLANNED_RESTORE] = str(planned)
+    return manifest
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
