@@ -29,11 +29,11 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import encode_missing, present_backups
 from etcd_operator.core.backup.restore_history import former_cluster_ids
-from etcd_operator.core.catalog.summary import encoded_bytes, summarize
+from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
-from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode, data_name
+from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode, data_name, encoded_bytes
 from etcd_operator.core.kube.timestamps import timestamp
 
 #: The backup is complete by then, and does not wait longer for the listing of its store.

@@ -3,7 +3,6 @@
 The summary is a list of rows, because a backup's termination message has little room. `summary_status` reads it.
 """
 
-import json
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final
@@ -11,6 +10,7 @@ from typing import Any, Final
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Candidate, find_held_backups, last_candidate
 from etcd_operator.core.catalog.timelines import KnownCluster, Timelines
+from etcd_operator.core.helper.protocol import encoded_bytes
 
 MAX_HISTORIES: Final = 5
 MAX_HELD: Final = 2
@@ -37,11 +37,6 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
             held = held[1:]
         else:
             histories = histories[1:]
-
-
-def encoded_bytes(fields: dict[str, Any]) -> int:
-    """Return the space that the fields take in a termination message."""
-    return len(json.dumps(fields, separators=(",", ":")))
 
 
 def _row(candidate: Candidate, last_time: datetime) -> list[Any]:

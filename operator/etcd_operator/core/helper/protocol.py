@@ -136,6 +136,11 @@ def _encode(**fields: Any) -> str:
     return json.dumps({"version": RESULT_VERSION, **fields}, ensure_ascii=False, separators=(",", ":"))
 
 
+def encoded_bytes(value: object) -> int:
+    """Return the most space that a value takes in a termination message."""
+    return len(json.dumps(value, separators=(",", ":")))
+
+
 def parse_result(termination_message: str) -> Succeeded | Failed | None:
     """Decode an agent's termination message. Return None if it has another format or version."""
     try:

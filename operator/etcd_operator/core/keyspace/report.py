@@ -4,11 +4,11 @@ The status comes from the pod's termination message, which has 4 KiB. Its lists 
 in full, with one key on each line.
 """
 
-import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from etcd_operator.core.helper.protocol import encoded_bytes
 from etcd_operator.core.keyspace.changes import OTHER_KEYS, Changes, Comparison
 from etcd_operator.core.keyspace.layout import printable
 from etcd_operator.core.problem import list_names
@@ -59,7 +59,7 @@ def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:
     others = Counter[str]()
     for name, count in sorted(counts.items(), key=lambda item: (item[1]["skip"] - item[1].total(), item[0])):
         entry = {"name": printable(name.encode()), **count}
-        if name != OTHER_KEYS and _json_bytes([*listed, entry]) <= _MAX_COUNTS_BYTES:
+        if name != OTHER_KEYS and encoded_bytes([*listed, entry]) <= _MAX_COUNTS_BYTES:
             listed.append(entry)
         else:
             others += count
@@ -68,17 +68,13 @@ def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:
 
 def limit_texts(texts: Sequence[str]) -> list[str]:
     for count in range(len(texts)):
-        if _json_bytes(texts[: count + 1]) > _MAX_TEXTS_BYTES or count == _MAX_TEXTS:
+        if encoded_bytes(texts[: count + 1]) > _MAX_TEXTS_BYTES or count == _MAX_TEXTS:
             return [*texts[:count], f"({len(texts) - count} more)"]
     return list(texts)
 
 
 def limit_refusal(message: str) -> str:
     """Cut a refusal that accompanies a preview."""
-    while _json_bytes(message) > _MAX_REFUSAL_BYTES:
+    while encoded_bytes(message) > _MAX_REFUSAL_BYTES:
         message = f"{message[:-10]}..."
     return message
-
-
-def _json_bytes(value: object) -> int:
-    return len(json.dumps(value, separators=(",", ":")))
