@@ -19,7 +19,7 @@ from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import DEFRAGMENT, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
-from model.simulator.product.promises import PUBLIC_PREFIX, READER
+from model.simulator.product.promises import PUBLIC_PREFIX, READER, WRITER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, STORE, ClientCA, overrides_for
 from model.simulator.product.world import CLUSTERS, NEIGHBORS, TENANTS, cluster_of
@@ -162,7 +162,9 @@ def _has_other_volume(scene: Scene) -> bool:
 def _toggle_access_control(scene: Scene) -> None:
     if scene.has_tls:
         reader = {"name": READER, "permissions": [{"prefix": PUBLIC_PREFIX, "access": "Read"}]}
-        scene.edit(accessControl={"enabled": not scene.spec.access_control.enabled}, clients=[reader] * scene.chance())
+        writer = {"name": WRITER, "permissions": [{"prefix": f"/{TENANTS[0]}/", "access": "ReadWrite"}]}
+        (clients,) = scene.random.choices([[reader], [reader, writer], [writer], []])
+        scene.edit(accessControl={"enabled": not scene.spec.access_control.enabled}, clients=clients)
 
 
 def _back_up(scene: Scene) -> None:

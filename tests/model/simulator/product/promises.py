@@ -39,6 +39,8 @@ MAX_CONSENT_AGE = timedelta(days=2)
 MIN_KEY_FRACTION = 0.25
 #: The entry of `spec.clients` that asks for read access to `PUBLIC_PREFIX`.
 READER, PUBLIC_PREFIX = "reports", "/public/"
+#: The entry of `spec.clients` that asks for write access to a tenant's prefix.
+WRITER = "shop"
 
 
 class BrokenPromiseError(AssertionError):
@@ -307,6 +309,8 @@ class Promises:
             readable = {key for key in leader.data.keys if applied.users.allows(user, key)}
             forbidden = _keys_of_other_tenants(namespace, readable) if is_tenant else readable
             require(7, not forbidden, f"the certificate {name} can read {_some(forbidden)}")
+            is_shared = all(applied.users.allows(holder, f"/{namespace}/key") for holder in (user, WRITER))
+            require(7, not is_shared, f"the certificate {name} shares a prefix with the client {WRITER}")
 
     # --- Promises 2 and 4: what a status says after its reconcile
 
