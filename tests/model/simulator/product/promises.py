@@ -19,6 +19,7 @@ from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.continuous.windows import Base, find_windows
 from etcd_operator.core.etcd.model import GuardedWrite
 from etcd_operator.core.keyspace.protocol import KeyRestoreTask
+from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
@@ -318,6 +319,8 @@ class Promises:
         raw = self._world.store.get(key.kind, key.name)
         if raw is None:
             return
+        # The simulated user sets no wrong annotation, so a warning would be about one of the operator's own.
+        assert not (warnings := annotation_warnings(key.kind, KubeObject(raw))), warnings
         if key.kind == "EtcdRestore":
             self._note_first_reconcile(raw)
         if is_terminating(raw) or self._world.operator.watches.is_faulty:
