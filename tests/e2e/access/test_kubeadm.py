@@ -235,7 +235,7 @@ def test_api_servers_recover_from_backup_in_new_cluster(
     apply_backup(etcd, "of-kubeadm", s3_store(s3))
     wait_backup_state(etcd, "of-kubeadm", "Completed")
     tenant.put("too-late")
-    etcd.cluster.kubectl("-n", etcd.namespace, "delete", f"apibind/{NAME}", "etcd/a")
+    etcd.cluster.kubectl("-n", etcd.namespace, "delete", f"apibind/{NAME}", "etcd/a", "--ignore-not-found")
     with fresh_namespace(etcd.cluster) as namespace:
         other = Etcd(cluster=etcd.cluster, namespace=namespace, name="sample")
         apply_s3_secrets(other, s3)
