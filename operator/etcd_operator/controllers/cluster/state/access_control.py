@@ -133,8 +133,8 @@ def _describe_withheld_prefixes(state: ClusterState) -> str | None:
     command = handover_command(PrefixOwner(prefix=widest, namespace=names.namespace), names.namespace, names.name)
     return (
         f"The ReadWrite permission for {list_names(withheld)} in spec.clients is not granted, because keys under it "
-        f"belong to another namespace (see status.keyPrefixes). Choose another prefix. To take over {widest} instead, "
-        f"revoke that namespace's user, and then run '{command}'."
+        f"belong to another namespace (see status.keyPrefixes). Change the client's prefix. To take over {widest} "
+        f"instead, revoke that namespace's user, and then run '{command}'."
     )
 
 
