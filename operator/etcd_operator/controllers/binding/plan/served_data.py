@@ -31,10 +31,13 @@ def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> 
             f"{cluster_name(observed)} was created again, and starts only on its retained volumes or from a backup of"
             " that data. Its status shows the progress."
         )
+        advice = describe_consent(cluster)
+        if cluster.status.is_down_for_hibernation:  # Giving up the data would not end this wait.
+            advice = "The cluster is hibernated. To resume it, set its spec.hibernation to Disabled."
         degraded = find_condition(cluster.status.conditions, "Degraded")
         return Problem(
             reason=Reason.CLUSTER_NOT_READY,
-            message=sentences(state, cause, describe_consent(cluster)),
+            message=sentences(state, cause, advice),
             transient=degraded is None or degraded.status != "True",
         )
     if served.is_ancestor_of(cluster_lineage(cluster.status)):
