@@ -244,6 +244,9 @@ def _lose_all_objects(scene: Scene) -> None:
         user.sync_api_server(tenant)
     for kind, name in applied:
         user.apply_again(kind, name)
+        # Nothing remains that could tell this binding from a first one, whose consent is for the present.
+        if kind == "ApiServerBinding" and user.specs.get((kind, name), {}).get("acceptDifferentData"):
+            world.ledger.leaving_old_etcd.add(name)
 
 
 #: What tests the selection of the latest point. A history adds these more often than other mishaps.
