@@ -2,9 +2,11 @@
 
 import re
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Self
 
+#: A switch that begins just before the expiry takes some time, and clocks differ.
+_SWITCH_TOLERANCE = timedelta(minutes=5)
 _FORMAT = re.compile(r"([a-z0-9.-]{1,80})/([a-z0-9.-]{0,253})/(\d{1,19})/(\d{1,11})", re.ASCII)
 
 
@@ -14,14 +16,18 @@ class PlannedRestore:
 
     Attributes:
         request: Its ID in the restore history.
-        backup, revision: The point that it restores. They are "" and 0 for an imported snapshot.
-        expires_at: The members do not switch after this time.
+        backup: The stored backup that it starts from, or "" for an imported snapshot.
+        revision: The revision that it restores, or 0 for that of the backup.
+        expires_at: No switch of the members begins after this time.
     """
 
     request: str
     backup: str
     revision: int
     expires_at: datetime
+
+    def may_switch_after(self, time: datetime) -> bool:
+        return time <= self.expires_at + _SWITCH_TOLERANCE
 
     def __str__(self) -> str:
         return f"{self.request}/{self.backup}/{self.revision}/{int(self.expires_at.timestamp())}"

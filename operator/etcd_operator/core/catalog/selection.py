@@ -319,19 +319,23 @@ def _check_planned_restore(
     """Refuse a point that a restore may have replaced. The user would undo that restore unawares."""
     own = (manifest for manifest in reversed(catalog.manifests) if timeline_of_backup(manifest) == head.name)
     planned = next(filter(None, (PlannedRestore.parse(manifest.planned_restore) for manifest in own)), None)
-    if planned is None or head.cluster_id == query.cluster.cluster_id or head.last_time > planned.expires_at:
+    if planned is None or head.cluster_id == query.cluster.cluster_id or not planned.may_switch_after(head.last_time):
         return None
     if planned.request + ABANDONED_SUFFIX in timelines.histories[head.cluster]:
         return None
-    source = _select_named(catalog, replace(query, name=planned.backup, target=Target(revision=planned.revision)))
+    asked = replace(query, name=planned.backup, target=Target(revision=planned.revision or None))
+    source = _select_named(catalog, asked)
     if isinstance(source, Failed):
-        advice = "Repeat that restore, whose source is not available here, or choose the data from before it."
+        alternatives = sentences(
+            f"Its source, {planned.backup or 'a snapshot file'}, is not available here. Restore that, or choose below.",
+            describe_candidates(find_held_backups(catalog, query.cluster)[1 - MAX_CANDIDATES :], query),
+        )
     elif (source.base.cluster_id, source.revision) == (point.base.cluster_id, point.revision):
         return None
     else:
-        advice = f"Choose the data that it was restoring, or the data from before it. {_describe_point(source, query)}"
-    cause = "A restore began to replace the latest data, and no later backup shows its outcome."
-    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, _describe_point(point, query))
+        alternatives = f"Choose one. The first candidate is what it was restoring. {_describe_point(source, query)}"
+    cause = f"A restore began to replace the latest data ({planned.request}), and no later backup shows its outcome."
+    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, alternatives, _describe_point(point, query))
 
 
 def _describe_surprise(point: Point, head: Timeline) -> str:

@@ -160,11 +160,13 @@ class SelectionCheck:
 
     def _was_lost_during_restore(self, current: Timeline, expected: Point) -> bool:
         """Whether the cluster is gone, and stored its last file while an EtcdRestore could still change its data."""
-        restores = (PlannedRestore.parse(item.manifest.planned_restore) for item in self._holdings.backups(current))
+        manifests = [backup.manifest for backup in self._holdings.backups(current)]
+        revisions = {manifest.name: manifest.revision for manifest in manifests}
         return current.cluster_id != self._live_id and any(
-            self._holdings.last_time(current).replace(microsecond=0) <= restore.expires_at
-            and self._point_of(restore.backup, restore.revision) != expected
-            for restore in filter(None, restores)
+            restore.may_switch_after(self._holdings.last_time(current).replace(microsecond=0))
+            and not any(f"{restore.request}/abandoned" in manifest.history for manifest in manifests)
+            and self._point_of(restore.backup, restore.revision or revisions.get(restore.backup, 0)) != expected
+            for restore in filter(None, (PlannedRestore.parse(manifest.planned_restore) for manifest in manifests))
         )
 
     def _may_be_held(self, current: Timeline, expected: Point) -> bool:

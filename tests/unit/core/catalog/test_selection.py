@@ -244,7 +244,7 @@ def safety_snapshot(source: str = name_at(0), revision: int = 150) -> StoredBack
 @pytest.mark.parametrize("cluster_id", ["", "e1"], ids=["lost", "created again"])
 @pytest.mark.parametrize(
     ("during_staging", "latest"),
-    [([], (90, 300)), ([segments("a1", 301, 310, 90, 95)], (90, 310)), ([backup("a1", 95, 310)], (95, 310))],
+    [([], (90, 300)), ([segments("a1", 301, 310, 90, 121)], (90, 310)), ([backup("a1", 95, 310)], (95, 310))],
     ids=["nothing", "writes", "backup"],
 )
 def test_data_that_a_restore_may_have_replaced_needs_a_choice(
@@ -252,6 +252,15 @@ def test_data_that_a_restore_may_have_replaced_needs_a_choice(
 ) -> None:
     stored = catalog(*PRODUCTION, safety_snapshot(), *during_staging)
     assert candidates(stored, query(cluster_id)) == [(name_at(0), 150), (name_at(latest[0]), latest[1])]
+
+
+def test_restore_of_a_named_backup_is_offered_again() -> None:
+    assert candidates(catalog(*PRODUCTION, safety_snapshot(name_at(0), 0)))[0] == (name_at(0), 100)
+
+
+def test_restore_with_an_unknown_source_hides_no_held_backup() -> None:
+    stored = catalog(*PRODUCTION, safety_snapshot("", 0), backup("a1", 95, 310, keys=3))
+    assert candidates(stored) == [(name_at(60), 200), (name_at(95), 310)]
 
 
 def test_data_that_an_import_may_have_replaced_needs_a_choice() -> None:
@@ -263,7 +272,7 @@ def test_data_that_an_import_may_have_replaced_needs_a_choice() -> None:
     [
         (backup("a1", 95, 310), "a1"),
         (backup("a1", 95, 310, history=("back-0123abcd/abandoned",)), ""),
-        (segments("a1", 301, 310, 90, 121), ""),
+        (segments("a1", 301, 310, 90, 126), ""),
         (backup("c1", 95, 310, history=forked("a1", 150, "c1", 92, replaced="a1")), ""),
     ],
     ids=["cluster exists", "failed", "expired", "completed"],
