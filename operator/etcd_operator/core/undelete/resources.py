@@ -44,6 +44,7 @@ _GRANT: Final = Decision(Returns.ALWAYS, grants_access=True)
 _ADMISSION: Final = Decision(Returns.IF_NAMED, "it can reject or change requests in the whole cluster.")
 _CLASS: Final = Decision(Returns.IF_NAMED, "it can change how new objects in the whole cluster are treated.")
 _LIMIT: Final = Decision(Returns.IF_EXACT_OR_ALONE, "it can keep current workloads from starting pods.")
+_POD_GROUP: Final = Decision(Returns.IF_EXACT_OR_ALONE, "it can change how current pods are scheduled or preempted.")
 _REPORT: Final = Decision(Returns.NEVER, "it is out of date, and its writer creates it again if it is needed.")
 _REQUEST: Final = Decision(Returns.NEVER, "the request would be carried out again.")
 _UNKNOWN: Final = Decision(Returns.IF_NAMED, "this release does not know what Kubernetes does with it.")
@@ -99,14 +100,20 @@ DECISIONS: Final = {
     "volumeattachments": Decision(Returns.NEVER, "it would attach or detach a disk that another node may use."),
     "volumeattributesclasses": _PASSIVE,
     # Nodes, scheduling and devices
+    "compositepodgroups": _POD_GROUP,
     "deviceclasses": _CLASS,
     "devicetaintrules": Decision(Returns.IF_NAMED, "it can evict running pods."),
+    "evictionrequests": _REQUEST,
+    "evictions": _REQUEST,
     "nodes": Decision(Returns.NEVER, "another node may have its pod addresses. Restart its kubelet to register it."),
+    "podgroups": _POD_GROUP,
     "priorityclasses": _CLASS,
     "resourceclaims": Decision(Returns.NEVER, "another claim may have its devices. Create it from its manifest."),
     "resourceclaimtemplates": _PASSIVE,
+    "resourcepoolstatusrequests": _REQUEST,
     "resourceslices": _REPORT,
     "runtimeclasses": _PASSIVE,
+    "workloads": _POD_GROUP,
     # The API server
     "apiservices.apiregistration.k8s.io": Decision(Returns.IF_NAMED, "discovery fails unless its server runs."),
     "flowschemas": _ADMISSION,
