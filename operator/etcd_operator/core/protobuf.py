@@ -65,6 +65,16 @@ def encode_fields(values: Mapping[int, int | bytes]) -> bytes:
     return bytes(encoded)
 
 
+def without_field(encoded: bytes, *path: int) -> bytes:
+    """Remove a field, given the numbers of the messages around it and then its own. Raises `DamagedError`."""
+    number, *inner = path
+    return b"".join(
+        encode_fields({field: without_field(value, *inner) if field == number else value})
+        for field, value in _fields(encoded)
+        if field != number or inner
+    )
+
+
 def _encode_varint(number: int) -> bytes:
     encoded = bytearray()
     while number > 0x7F:

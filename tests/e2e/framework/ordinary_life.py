@@ -14,7 +14,7 @@ _RUNS = "/var/lib/ordinary-life"
 #: The PersistentVolume controller looks at every volume this often, and no event shows that it has found nothing to do.
 _RESYNC_SECONDS = 15
 #: What controllers create again, with another UID.
-_GENERATED = ("Pod", "ReplicaSet", "Endpoints", "EndpointSlice")
+_GENERATED = ("Pod", "ReplicaSet", "ControllerRevision", "Endpoints", "EndpointSlice")
 _CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
 #: Eight consecutive seeds cover each accident, with the recording and with an old backup.
 _CASES = tuple(product(("namespace", "deployment", "crd", "configmap"), (False, True)))
@@ -42,13 +42,16 @@ class OrdinaryLife:
             self._cluster.kubectl("create", "namespace", namespace)
             self._cluster.apply(*_application(self._group), namespace=namespace)
         self._cluster.apply(*_stateful_part(self.shop), namespace=self.shop)
-        # As under an operator, this Deployment has an owner as well as dependents.
+        # As under an operator, these workloads have an owner as well as dependents.
         owner = {"apiVersion": "v1", "kind": "ServiceAccount", "name": "owner"}
         owner["uid"] = self._kubectl("create", "serviceaccount", "owner", "-o", "jsonpath={.metadata.uid}")
-        self._kubectl("patch", "deployment/kept", "-p", json.dumps({"metadata": {"ownerReferences": [owner]}}))
+        patch = json.dumps({"metadata": {"ownerReferences": [owner]}})
+        self._kubectl("patch", "deployment/kept", "statefulset/owned", "-p", patch)
         self._settle()
         self._kubectl("wait", "job/fill", "--for=condition=Complete", "--timeout=2m")
         self._retain("kept")
+        self._kubectl("exec", "owned-0", "--", "sh", "-c", "echo data > /data/file")
+        self._retain("data-owned-0")
         self._backed_up = self._inventory()
 
     def go_on(self) -> None:
@@ -86,6 +89,8 @@ class OrdinaryLife:
         assert self._survivors.items() - after.items() == set(), "something was deleted or restarted"
         assert self._shell(f"cat {_RUNS}/{self.shop}") == self._runs, "a Job ran again"
         assert [self._shell(f"cat {disk}/file") for disk in self._disks] == ["data\n"] * len(self._disks)
+        assert self._kubectl("exec", "owned-0", "--", "cat", "/data/file") == "data\n"
+        assert self._kubectl("get", "pvc/data-owned-0", "-o", "jsonpath={.metadata.ownerReferences[*].name}") == "owned"
 
         lost = {
             key for key, identity in self._before.items() if after.get(key) != identity and key[0] not in _GENERATED
@@ -254,6 +259,13 @@ def _stateful_part(namespace: str) -> list[Manifest]:
         *(_object("PersistentVolumeClaim", name, spec=_CLAIM) for name in ("kept", "archive")),
         _workload("Deployment", "kept", "kept"),
         _workload("StatefulSet", "db", "data", volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": _CLAIM}]),
+        _workload(
+            "StatefulSet",
+            "owned",
+            "data",
+            volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": _CLAIM}],
+            persistentVolumeClaimRetentionPolicy={"whenDeleted": "Delete"},
+        ),
         job("fill", "echo data > /kept/file; echo data > /archive/file", "kept", "archive"),
         job("billing", f"until [ -e /runs/{namespace}.go ]; do sleep 1; done"),
     ]

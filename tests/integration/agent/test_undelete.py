@@ -4,7 +4,7 @@ import asyncio
 import json
 import subprocess
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,7 @@ from etcd_operator.agent.keyspace import restore
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.keyspace.layout import KeyLayout
-from etcd_operator.core.keyspace.objects import read_object
+from etcd_operator.core.keyspace.objects import read_object, without_owners
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.undelete.deletions import DeletionQuery
@@ -157,6 +157,11 @@ async def test_protobuf_and_json_give_the_same_facts(lab: Lab, guest: Guest) -> 
         facts = read_object(stored[key], location.resource)
         assert facts is not None
         assert (location.key("web"), facts) == (key, read_object(served, location.resource))
+        for value in (stored[key], served):
+            assert read_object(without_owners(value), location.resource) == replace(
+                facts, owner_uids=(), controller_uid=""
+            )
+        assert (without_owners(stored[key]) == stored[key]) == (not facts.owner_uids)
         assert facts.is_idle == (location.resource in ("pods", "jobs", "cronjobs"))
 
 

@@ -319,11 +319,7 @@ class KeyRestore:
     async def _send(self, transaction: Sequence[Change]) -> list[bytes]:
         """Return the keys whose guards did not hold."""
         writes = [
-            GuardedWrite(
-                key=change.key,
-                value=None if change.action == "delete" else self._backup[change.key].value,
-                mod_revision=change.mod_revision,
-            )
+            GuardedWrite(key=change.key, value=change.value_from(self._backup), mod_revision=change.mod_revision)
             for change in transaction
         ]
         await self._check_writable()

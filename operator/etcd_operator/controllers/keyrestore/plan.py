@@ -22,7 +22,7 @@ from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Step, update_metadata
-from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
+from etcd_operator.core.undelete.request import preview_pod_name, selection_of, writer_pod_name
 
 #: A source with one of these problems cannot be corrected, because `spec.from` is immutable.
 _FINAL_SOURCE_REASONS = (
@@ -105,6 +105,11 @@ def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan
         message = (
             f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "
             f"lease. You can start their clients. {_describe_previous_keys(observed)}"
+        )
+    if selection_of(observed.restore).selects_objects:
+        message += (
+            " If an owner of other objects has returned, restart the kube-controller-manager of its cluster. Until"
+            " then, the garbage collector takes that owner for deleted."
         )
     if result.skipped:
         message += " status.result.skipped lists the objects that conflict with ones created after the preview."

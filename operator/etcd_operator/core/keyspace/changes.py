@@ -12,7 +12,7 @@ from typing import Literal, Self
 
 from etcd_operator.core.etcd.model import KeyValue
 from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, name_of, printable
-from etcd_operator.core.keyspace.objects import StoredObject, read_encryption_key, read_object
+from etcd_operator.core.keyspace.objects import StoredObject, read_encryption_key, read_object, without_owners
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.problem import list_names
 
@@ -73,10 +73,18 @@ class Change:
     size_bytes: int
     mod_revision: int = 0
     stored: StoredObject | None = None
+    drops_owners: bool = False
 
     @classmethod
     def creation(cls, key: bytes, facts: KeyFacts) -> Self:
         return cls(key=key, action="create", size_bytes=facts.size_bytes, stored=facts.stored)
+
+    def value_from(self, backup: Mapping[bytes, KeyValue]) -> bytes | None:
+        """Return the value to write, or None for a deletion."""
+        if self.action == "delete":
+            return None
+        value = backup[self.key].value
+        return without_owners(value) if self.drops_owners else value
 
 
 @dataclass(frozen=True, kw_only=True)

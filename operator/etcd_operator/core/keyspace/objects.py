@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, SERVICES, VOLUMES, printable
-from etcd_operator.core.protobuf import DamagedError, decode_repeated
+from etcd_operator.core.protobuf import DamagedError, decode_repeated, without_field
 
 _PROTOBUF_MAGIC: Final = b"k8s\0"
 _ENCRYPTION_MAGIC: Final = b"k8s:enc:"
@@ -169,6 +169,15 @@ def read_object(value: bytes, resource: str = "") -> StoredObject | None:
         return _with_details(stored, body, resource) if stored.uid else None
     except _PARSE_ERRORS:
         return None
+
+
+def without_owners(value: bytes) -> bytes:
+    """Remove `metadata.ownerReferences` from a value that `read_object` can read."""
+    if value.startswith(_PROTOBUF_MAGIC):
+        return _PROTOBUF_MAGIC + without_field(value.removeprefix(_PROTOBUF_MAGIC), 2, 1, 13)
+    body = json.loads(value)
+    body["metadata"].pop("ownerReferences", None)
+    return json.dumps(body, separators=(",", ":"), ensure_ascii=False).encode()
 
 
 def _read_metadata(metadata: _Message, api_version: str) -> StoredObject:

@@ -36,8 +36,9 @@ def plan_undelete(state: Undelete) -> Changes:
             break
         obstacles |= further
     ordered = sorted(returning, key=lambda key: not decision_for(returning[key].resource).grants_access)
+    creations = (Change.creation(key, comparison.selected[key]) for key in ordered)
     return Changes(
-        writes=[Change.creation(key, comparison.selected[key]) for key in ordered],
+        writes=[volumes.detach_from_stateful_set(state, change) for change in creations],
         skipped=[key for key in comparison.selected if key not in returning],
         obstacles=obstacles | dict(_describe_existing(state)),
         warnings=list(_find_warnings(state, returning, obstacles)),
@@ -64,9 +65,11 @@ def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
         if live and live.is_terminating:
             yield key, "it is still being deleted. Try again when it is gone."
         elif live and live.has_other_uid(facts):
-            yield key, "it was created again, with another UID."
-        elif live and (key in state.scope.named or live.create_revision != facts.create_revision):
-            yield key, "it exists."
+            yield key, f"it was created again, with another UID. {volumes.describe_former_volume(state, key)}".rstrip()
+        elif live:
+            may_be_another = live.create_revision != facts.create_revision and not live.is_copy_of(facts)
+            if may_be_another or key in state.scope.named:
+                yield key, "it exists."
 
 
 def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate], skipped: Iterable[bytes]) -> Iterator[str]:

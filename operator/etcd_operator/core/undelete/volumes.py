@@ -6,7 +6,9 @@ or taken stays `Lost`, and keeps a StatefulSet from creating a new one. Each the
 
 import re
 from collections.abc import Container, Iterator, Mapping
+from dataclasses import replace
 
+from etcd_operator.core.keyspace.changes import Change
 from etcd_operator.core.keyspace.layout import CLAIMS, VOLUMES, Location, name_of
 from etcd_operator.core.keyspace.objects import StoredObject, Volume
 from etcd_operator.core.undelete.state import Candidate, Undelete
@@ -71,6 +73,32 @@ def check_claims_of_stateful_set(state: Undelete, candidate: Candidate, returnin
         if has_disk and key not in returning and key not in state.comparison.live:
             return candidate.unless_named(f"it would create an empty {state.comparison.describe(key)}.")
     return None
+
+
+def detach_from_stateful_set(state: Undelete, change: Change) -> Change:
+    """Let a claim precede the StatefulSet that owns it, which would otherwise create an empty one.
+
+    With the reference, the garbage collector would delete the claim. The StatefulSet's controller adds it again.
+    """
+    resource_of, claim = state.comparison.resource_of, change.stored
+    if claim is None or resource_of(change.key) != CLAIMS:
+        return change
+    if [resource_of(state.scope.key_by_uid.get(uid, b"")) for uid in claim.owner_uids] != ["statefulsets"]:
+        return change
+    return replace(change, stored=replace(claim, owner_uids=(), controller_uid=""), drops_owners=True)
+
+
+def describe_former_volume(state: Undelete, key: bytes) -> str:
+    """If the key is that of a claim that was created again, name its former volume. Otherwise, return ""."""
+    old, live = state.backed_up(key), state.live(key)
+    if old is None or live is None or old.volume_name in ("", live.volume_name):
+        return ""
+    volume = Location(state.scope.prefix, VOLUMES).key(old.volume_name)
+    return (
+        f"The earlier claim used {state.comparison.describe(volume)}, which still exists."
+        if state.is_alive(volume)
+        else ""
+    )
 
 
 def _volumes_with_disk(volumes: Mapping[bytes, StoredObject | None], volume: Volume) -> Iterator[bytes]:

@@ -327,6 +327,25 @@ def test_third_generation_and_volumes_have_later_rounds() -> None:
     assert later == [{b"/registry/replicasets/shop/web"}, {b"/registry/persistentvolumes/disk"}]
 
 
+def test_claim_precedes_the_stateful_set_that_owns_it() -> None:
+    claim = stored("claim", owner="db", spec={"volumeName": "disk"})
+    backup = BACKUP | BOUND | {CLAIM: claim, "statefulsets/shop/db": stored("db", owner="a")}
+    writes, resource_of = undelete(SHOP, NO_SHOP | {VOLUME: volume()}, backup).writes, compare(SHOP, {}).resource_of
+    assert len(build_rounds(writes, resource_of)) == 1
+    ordered = [
+        resource_of(item.key)
+        for group in build_transactions(writes, resource_of, TransactionLimits())
+        for item in group
+    ]
+    assert ordered.index("persistentvolumeclaims") < ordered.index("statefulsets")
+    assert [resource_of(change.key) for change in writes if change.drops_owners] == ["persistentvolumeclaims"]
+
+
+def test_claim_that_was_created_again_names_the_volume_with_the_data() -> None:
+    changes = undelete(SHOP, NO_SHOP | {VOLUME: volume(), CLAIM: stored("other")}, BACKUP | BOUND)
+    assert "persistentvolumes disk" in changes.obstacles[f"/registry/{CLAIM}".encode()]
+
+
 def transactions(max_operations: int) -> list[list[str]]:
     resource_of, limits = compare(SHOP, {}).resource_of, TransactionLimits(max_operations=max_operations)
     writes = undelete(SHOP, NO_SHOP | {VOLUME: volume()}, without(WIDGET) | BOUND).writes
