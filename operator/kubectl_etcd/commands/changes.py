@@ -144,7 +144,9 @@ def wait(
     with terminal.status_lines() as show:
         while True:
             try:
-                manifest = objects.get_manifest(kubectl, kind, name)
+                manifest = next(iter(kubectl.items(f"{objects.resource_name(kind)}/{name}")), None)
+                if manifest is None:
+                    raise CommandError(f"{kind.info.kind} {name} was deleted. Changes that were already made remain.")
                 current = objects.parse(kind, manifest)
                 if current.metadata.uid != written["metadata"]["uid"]:
                     raise CommandError(f"{kind.info.kind} {name} was deleted and created again.")

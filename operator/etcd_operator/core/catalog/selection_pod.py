@@ -100,7 +100,10 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
 def _explain_delay(run: StoreRun, now: datetime) -> str | None:
     assert isinstance(run.task, SelectionPod)
     if run.task.query.deletion:
-        return "It searches the recording for the deletion. If that takes long, check the names, or specify a time."
+        return (
+            "It searches the recording for the deletion. If the recorder has just stopped, the pod first waits for it "
+            "for several minutes. If this takes long, check the names, or specify a backup or a time."
+        )
     time = run.task.query.target.time
     return _IDLE_NOTE if time and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS else None
 

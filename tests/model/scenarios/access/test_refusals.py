@@ -221,6 +221,7 @@ def test_client_keeps_its_other_prefixes_and_gets_a_tenants_only_by_a_handover(w
     both = {"name": "web", "permissions": [*WEB["permissions"], *client("web", "/shared/a")["permissions"]]}
     world.apply(controlled(both, access=TENANTS))
     run(world, 15)
+    assert "permission for /shared/a is refused" in str(world.cluster)
     handover = AuthChange(
         Action.ADD_ROLE, role=condition(world, "Ready")["message"].partition("role add ")[2].rstrip("'.")
     )

@@ -74,6 +74,8 @@ class User:
     identity: BindingIdentity | None = None
     is_retained: bool = False
     refusal: str = ""
+    #: The prefixes of a client's permissions that are left out. See `_withheld_prefixes`.
+    withheld: tuple[str, ...] = ()
 
 
 def requested_users(state: ClusterState) -> list[User]:
@@ -97,10 +99,17 @@ def _client_user(state: ClusterState, client: ClientAccess, withheld: Set[str], 
             "did not create it. Any earlier certificate with that name has the access of this user. Delete the user, "
             "or set the client's permissions to [] to keep managing it yourself."
         )
-    granted = (item for item in client.permissions or () if not (_claims_prefix(item) and item.prefix in withheld))
+    denied = [item for item in client.permissions or () if _claims_prefix(item) and item.prefix in withheld]
+    granted = (item for item in client.permissions or () if item not in denied)
     permissions = (Permission.for_prefix(item.prefix, _ACCESS[item.access]) for item in granted)
     secret = state.applied.names.client_secret(client.name)
-    return User(name=client.name, secret=secret, permissions=frozenset(permissions), refusal=refusal)
+    return User(
+        name=client.name,
+        secret=secret,
+        permissions=frozenset(permissions),
+        refusal=refusal,
+        withheld=tuple(item.prefix for item in denied),
+    )
 
 
 def _withheld_prefixes(state: ClusterState) -> set[str]:

@@ -10,6 +10,7 @@ from etcd_operator.controllers.cluster.state.access_control import (
 from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.auth import Action
+from etcd_operator.core.problem import list_names
 
 
 def access_control_status(state: ClusterState) -> AccessControlStatus | None:
@@ -60,12 +61,13 @@ def _removed_user_status(state: ClusterState, name: str) -> UserStatus:
 
 
 def _user_status(state: ClusterState, user: User) -> UserStatus:
+    withheld = f"Its ReadWrite permission for {list_names(user.withheld)} is refused." if user.withheld else None
     return UserStatus(
         name=user.name,
         binding=user.identity.binding if user.identity else None,
         secret_name=None if user.refusal and user.secret not in state.observed.objects.secrets else user.secret,
         state=_user_state(state, user),
-        message=user.refusal or None,
+        message=user.refusal or withheld,
     )
 
 

@@ -32,7 +32,7 @@ def deletion_condition(observed: Observation) -> ConditionState | None:
     names = observed.names
     undo = (
         f"If the deletion is a mistake, run 'kubectl delete etcd {names.name} -n {names.namespace} --cascade=orphan "
-        "--wait=false'. The members then keep running when it finishes."
+        "--wait=false'. The members then keep running when it finishes, and this message shows the next step."
     )
     if is_orphaned(observed):
         advice = "The members and their volumes remain when it finishes."
