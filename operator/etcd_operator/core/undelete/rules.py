@@ -63,13 +63,21 @@ def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
     for key, facts in state.comparison.selected.items():
         live = state.comparison.live.get(key)
         if live and live.is_terminating:
-            yield key, "it is still being deleted. Try again when it is gone."
+            yield key, f"it is still being deleted. {_advise_waiting(state)}"
         elif live and live.has_other_uid(facts):
             yield key, f"it was created again, with another UID. {volumes.describe_former_volume(state, key)}".rstrip()
         elif live:
             may_be_another = live.create_revision != facts.create_revision and not live.is_copy_of(facts)
             if may_be_another or key in state.scope.named:
                 yield key, "it exists."
+
+
+def _advise_waiting(state: Undelete) -> str:
+    """A claim that a pod still mounts has its data, but the end of its deletion can erase the disk."""
+    if not state.unretained_volumes:
+        return "Try again when it is gone."
+    names = list_names(state.unretained_volumes, limit=3)
+    return f"To keep the data, set the reclaim policy of {names} to Retain now. Try again when the deletion has ended."
 
 
 def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate], skipped: Iterable[bytes]) -> Iterator[str]:
@@ -102,8 +110,8 @@ def _check_deletion_is_whole(state: Undelete) -> None:
         name, live, old = state.comparison.describe(key), state.live(key), state.backed_up(key)
         if live and live.deleted_at:
             raise RefusedError(
-                f"The object {name} is still being deleted, which would delete the restored objects too. Wait until "
-                "it is gone, and try again."
+                f"The object {name} is still being deleted, which would delete the restored objects too. "
+                + _advise_waiting(state)
             )
         if old and old.deleted_at:
             raise RefusedError(
@@ -168,6 +176,17 @@ def _check_decision(state: Undelete, candidate: Candidate) -> str | None:
     return None if is_allowed[decision.returns] else candidate.unless_named(decision.effect)
 
 
+def _check_not_revoked(state: Undelete, candidate: Candidate) -> str | None:
+    """A Namespace with its former UID and a later revision was undeleted before, and may have been in use since."""
+    if candidate.is_named or not decision_for(candidate.resource).grants_access:
+        return None
+    comparison = state.comparison
+    for key in filter(state.is_alive, state.scope.containers & set(candidate.location.containers)):
+        if comparison.live[key].create_revision != comparison.selected[key].create_revision:
+            return "its namespace was undeleted before, so it may have been revoked since. Name it or its resource."
+    return None
+
+
 def _check_addresses(state: Undelete, candidate: Candidate) -> str | None:
     """The API server lets two Services keep the same address, and only reports that in an event."""
     for address in sorted(candidate.stored.addresses if candidate.stored else ()):
@@ -221,6 +240,7 @@ _OBJECT_CHECKS = (
     _check_adopts_nothing,
     _check_not_adopted,
     _check_decision,
+    _check_not_revoked,
     readability.check_custom_version,
     readability.check_encoding,
 )
@@ -234,7 +254,7 @@ def _check_containers(state: Undelete, candidate: Candidate, returning: Containe
     for key in candidate.location.containers:
         live = comparison.live.get(key)
         if live and live.is_terminating:
-            return f"{comparison.describe(key)} is still being deleted. Try again when it is gone."
+            return f"{comparison.describe(key)} is still being deleted. {_advise_waiting(state)}"
         if live is None and key in comparison.backup and key not in returning:  # An aggregated API has no CRD.
             advice = "return." if key in comparison.selected else "exist. Name it too."
             return f"{comparison.describe(key)} does not {advice}"

@@ -155,7 +155,8 @@ def _check_one_resource(description: str, places: Set[Location]) -> None:
 def _no_match(description: str) -> RefusedError:
     return RefusedError(
         f"The backup has no keys for {description}. Check the spelling, or choose a backup or a time from before the "
-        "deletion. Name the type of a custom resource as PLURAL.GROUP."
+        "deletion. A deletion is found automatically only if the recorder runs, and no restore or recovery has "
+        "followed. Name the type of a custom resource as PLURAL.GROUP."
     )
 
 

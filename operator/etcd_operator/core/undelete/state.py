@@ -97,6 +97,16 @@ class Undelete:
         return objects
 
     @cached_property
+    def unretained_volumes(self) -> list[str]:
+        """The names of the selected live volumes whose disks Kubernetes erases when their claims are gone."""
+        selected = ((key, live) for key, live in self.live_objects(VOLUMES).items() if key in self.comparison.selected)
+        return [
+            self.comparison.describe(key)
+            for key, live in selected
+            if live and live.volume and not live.volume.is_retained
+        ]
+
+    @cached_property
     def service_by_address(self) -> Mapping[str, bytes]:
         live = self.comparison.live.items()
         return {address: key for key, facts in live if facts.stored for address in facts.stored.addresses}

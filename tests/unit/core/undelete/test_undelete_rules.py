@@ -318,6 +318,21 @@ def test_stateful_set_waits_for_a_claim_whose_disk_still_exists(live: Values, re
     assert ("statefulsets/shop/db" in created(undelete(SHOP, {**NO_SHOP, **live}, backup))) == returns
 
 
+def test_advice_to_wait_for_a_deletion_saves_the_disks_first() -> None:
+    backup, advice = BACKUP | BOUND | ERASED, "reclaim policy of persistentvolumes disk to Retain"
+    live = backup | {CLAIM: stored("claim", spec={"volumeName": "disk"}, deletionTimestamp=TIME)}
+    assert advice in undelete(named("pvc/data"), live, backup).obstacles[f"/registry/{CLAIM}".encode()]
+    assert "Retain" not in str(undelete(named("pvc/data"), live | {VOLUME: volume()}, backup).obstacles)
+    with pytest.raises(RefusedError, match=advice):
+        undelete(SHOP, live | {"namespaces/shop": stored("shop", deletionTimestamp=TIME)}, backup)
+
+
+def test_namespace_that_has_returned_before_gets_only_the_selected_credentials() -> None:
+    live = NO_SHOP | {"namespaces/shop": stored("shop", labels={"a": "b"})}
+    assert set(created(undelete(SHOP, NEW_SHOP))) - set(created(undelete(SHOP, live))) == {"secrets/shop/token"}
+    assert "secrets/shop/token" in created(undelete(Selection(namespaces=("shop",), resources=("secrets",)), live))
+
+
 # --- The writes and the report
 
 
