@@ -144,9 +144,10 @@ def wait(
     with terminal.status_lines() as show:
         while True:
             try:
-                manifest = next(iter(kubectl.items(f"{objects.resource_name(kind)}/{name}")), None)
-                if manifest is None:
+                found = kubectl.items(f"{objects.resource_name(kind)}/{name}")
+                if not found:
                     raise CommandError(f"{kind.info.kind} {name} was deleted. Changes that were already made remain.")
+                manifest = found[0]
                 current = objects.parse(kind, manifest)
                 if current.metadata.uid != written["metadata"]["uid"]:
                     raise CommandError(f"{kind.info.kind} {name} was deleted and created again.")
