@@ -14,7 +14,7 @@ _RUNS = "/var/lib/ordinary-life"
 #: The PersistentVolume controller looks at every volume this often, and no event shows that it has found nothing to do.
 _RESYNC_SECONDS = 15
 #: What controllers create again, with another UID.
-_GENERATED = ("Pod", "ReplicaSet", "ControllerRevision", "Endpoints", "EndpointSlice")
+_GENERATED = ("Pod", "ReplicaSet", "Endpoints", "EndpointSlice")
 _CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
 #: Eight consecutive seeds cover each accident, with the recording and with an old backup.
 _CASES = tuple(product(("namespace", "deployment", "crd", "configmap"), (False, True)))
@@ -92,11 +92,9 @@ class OrdinaryLife:
         assert self._kubectl("exec", "owned-0", "--", "cat", "/data/file") == "data\n"
         assert self._kubectl("get", "pvc/data-owned-0", "-o", "jsonpath={.metadata.ownerReferences[*].name}") == "owned"
 
-        lost = {
-            key for key, identity in self._before.items() if after.get(key) != identity and key[0] not in _GENERATED
-        }
+        lost = {key for key, identity in self._before.items() if after.get(key) != identity and not _is_generated(*key)}
         assert {key for key in lost if not self._is_expected_loss(*key)} == set()
-        added = {key for key in after.keys() - self._before.keys() if key[0] not in _GENERATED}
+        added = {key for key in after.keys() - self._before.keys() if not _is_generated(*key)}
         for kind, namespace, name in added:
             if kind == "PersistentVolume":
                 assert (kind, namespace, name) not in self._backed_up, "the old volume of a disk has returned"
@@ -197,6 +195,11 @@ class OrdinaryLife:
                 restarts = sum(status["restartCount"] for status in item.get("status", {}).get("containerStatuses", ()))
                 inventory[kind, metadata.get("namespace", ""), metadata["name"]] = metadata["uid"], restarts
         return inventory
+
+
+def _is_generated(kind: str, _namespace: str, name: str) -> bool:
+    """A StatefulSet with an owner returns before its revisions, so its controller can create one first."""
+    return kind in _GENERATED or (kind == "ControllerRevision" and name.startswith("owned-"))
 
 
 def _is_being_erased(volume: Manifest) -> bool:

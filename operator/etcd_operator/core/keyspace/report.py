@@ -15,7 +15,7 @@ from etcd_operator.core.problem import list_names
 
 #: The first words of the lines in the log.
 PLANNED, SKIPPED, WRITTEN = "Planned ", "Skipped ", "Wrote "
-_MAX_COUNTS_BYTES, _MAX_TEXTS_BYTES = 800, 1050
+_MAX_COUNTS_BYTES, _MAX_TEXTS_BYTES = 800, 960
 _MAX_REFUSAL_BYTES = 600
 _MAX_TEXTS = 50
 

@@ -257,6 +257,12 @@ def test_preview_warns_of_workloads_without_their_network_policy() -> None:
     assert "NetworkPolicy" in undelete(SHOP, NEW_SHOP, BACKUP | {"networkpolicies/shop/x": stored("x")}).warnings[0]
 
 
+def test_preview_warns_of_the_garbage_collector_only_if_an_owner_returns() -> None:
+    (warning,) = undelete(named("deployment/web"), without(*DEPLOYMENT), is_exact=True).warnings
+    assert "restart kube-controller-manager" in warning
+    assert undelete(named("cm/settings"), without("configmaps/shop/settings")).warnings == []
+
+
 # --- Volumes
 
 CLAIM, VOLUME, OTHER = "persistentvolumeclaims/shop/data", "persistentvolumes/disk", "persistentvolumes/other"
@@ -387,8 +393,10 @@ def test_oversized_key_is_refused_before_anything_is_written() -> None:
 def test_large_preview_fits_into_the_status_and_is_complete_in_the_log() -> None:
     backup = BACKUP | {f"example.com/kinds{number}/shop/x": stored(f"k{number}") for number in range(300)}
     backup |= {f"novelties{number}/shop/x": stored(f"n{number}") for number in range(300)}
-    comparison, changes = compare(SHOP, NO_SHOP, backup), undelete(SHOP, NO_SHOP, backup)
+    backup |= {"networkpolicies/shop/x": stored("x")}
+    comparison, changes = compare(SHOP, NEW_SHOP, backup), undelete(SHOP, NEW_SHOP, backup)
+    assert len(changes.warnings) == 4
     preview = {"id": "0" * 12, "revision": 10**14, **preview_fields(comparison, changes)}
     assert len(Succeeded({"preview": preview, "refusal": limit_refusal("ä" * 900)}).to_json().encode()) < 4096
     objects, conflicts = parse_preview_log("\n".join(preview_log(comparison, changes)))
-    assert (len(objects), len(conflicts)) == (len(changes.writes), 301)
+    assert (len(objects), len(conflicts)) == (len(changes.writes), 303)
