@@ -1,9 +1,10 @@
 """Compares backup and restore times with etcd's own tools, and measures client latency during a backup.
 
 The data resembles a kube-apiserver's: tens of thousands of similar objects. The backup baseline is `etcdctl snapshot
-save` to the local disk under the same write load. The restore baseline is one `etcdutl snapshot restore` plus the
-startup of three baseline pods. All members share this machine. To show the effect of that, the report includes the
-client latency during the baseline save, and the time of three concurrent baseline restores.
+save` to the local disk under the same write load. The restore baseline is the decompression of the snapshot, one
+`etcdutl snapshot restore`, and the startup of three baseline pods. All members share this machine. To show the effect
+of that, the report includes the client latency during the baseline save, and the time of three concurrent baseline
+restores.
 
 During the restore, clients write through the proxies and keep watches open.
 """
@@ -16,6 +17,7 @@ import re
 import shutil
 import statistics
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -32,6 +34,7 @@ from devtools.bench.watches import open_watches
 from devtools.endpoints import Endpoints
 from devtools.s3_server import BUCKET, S3Server
 from devtools.writers import Writers
+from etcd_operator.agent.store.stream import ZSTD_LEVEL
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint
@@ -39,6 +42,11 @@ from localcluster import versions
 from localcluster.build.artifacts import ensure_etcd_programs
 from localcluster.host.addresses import HOST
 from localcluster.progress import Progress
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
 
 NAME = "saved"
 MIB = 1024 * 1024
@@ -100,12 +108,11 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
             puts.phase = "backup"
             backup_seconds, status = _time_backup(cluster, store)
             puts.phase = "after"
-        size, single_restore_seconds, triple_restore_seconds = (
-            snapshot.stat().st_size,
-            _time_baseline_restore(snapshot, 1),
-            _time_baseline_restore(snapshot, 3),
-        )
-        snapshot.unlink()
+        size = snapshot.stat().st_size
+        compressed = _compress(snapshot)
+        single_restore_seconds = _time_baseline_restore(compressed, 1)
+        triple_restore_seconds = _time_baseline_restore(compressed, 3)
+        compressed.unlink()
         memory = _peak_memory(cluster)
         restore_phases, write_gap_seconds = _time_restore(cluster, store)
     restore_seconds = sum(restore_phases.values())
@@ -217,12 +224,30 @@ def time_baseline_save(endpoint: Endpoint, snapshot: Path) -> float:
     return _time_etcd_tool(["etcdctl", *options, "snapshot", "save", str(snapshot)])
 
 
-def _time_baseline_restore(snapshot: Path, count: int) -> float:
-    """Return the duration of `count` concurrent runs of `etcdutl snapshot restore` in seconds."""
-    folders = [snapshot.with_name(f"restored-{number}") for number in range(count)]
-    commands = [["etcdutl", "snapshot", "restore", str(snapshot), f"--data-dir={folder}"] for folder in folders]
+def _compress(snapshot: Path) -> Path:
+    """Replace the snapshot with a file that is compressed like a backup, and return its path."""
+    compressed = snapshot.with_suffix(".zst")
+    with snapshot.open("rb") as source, zstd.open(compressed, "wb", level=ZSTD_LEVEL) as target:
+        shutil.copyfileobj(source, target, MIB)
+    snapshot.unlink()
+    return compressed
+
+
+def _time_baseline_restore(compressed: Path, count: int) -> float:
+    """Return the seconds that `count` concurrent decompressions and runs of `etcdutl snapshot restore` take."""
+
+    def restore(folder: Path) -> float:
+        folder.mkdir()
+        snapshot = folder / "snapshot.db"
+        started = time.monotonic()
+        with zstd.open(compressed) as source, snapshot.open("wb") as target:
+            shutil.copyfileobj(source, target, MIB)
+        seconds = time.monotonic() - started
+        return seconds + _time_etcd_tool(["etcdutl", "snapshot", "restore", str(snapshot), f"--data-dir={folder}/data"])
+
+    folders = [compressed.with_name(f"restored-{number}") for number in range(count)]
     with ThreadPoolExecutor(count) as threads:
-        seconds = max(threads.map(_time_etcd_tool, commands))
+        seconds = max(threads.map(restore, folders))
     for folder in folders:
         shutil.rmtree(folder)
     return seconds

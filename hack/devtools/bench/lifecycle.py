@@ -37,6 +37,8 @@ HEALTH_INTERVAL_WAIT_SECONDS = 6.0
 WRITE_INTERVAL_SECONDS = 0.01
 #: etcd's member list cannot be watched.
 MEMBER_LIST_POLL_SECONDS = 0.02
+#: Enough writes that a learner joins by snapshot, as in any cluster that is in use.
+PRIOR_WRITES = 300
 
 
 @dataclass(kw_only=True, slots=True)
@@ -114,8 +116,10 @@ def time_baselines(cluster: kube.Cluster) -> dict[str, float]:
 
 
 def time_changes(cluster: kube.Cluster) -> dict[str, float]:
-    """Time every change on an idle three-member EtcdCluster."""
+    """Time every change on an idle three-member EtcdCluster that has had writes."""
     create(cluster, VERSION)
+    time.sleep(HEALTH_INTERVAL_WAIT_SECONDS)
+    asyncio.run(write_keys(Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()[f"{NAME}-0"]))
     times: dict[str, float] = {}
 
     def scale_down() -> float:
@@ -133,6 +137,12 @@ def time_changes(cluster: kube.Cluster) -> dict[str, float]:
         times[metric] = change()
     cluster.delete("etcdclusters", NAMESPACE, NAME)
     return times
+
+
+async def write_keys(endpoint: Endpoint) -> None:
+    async with EtcdClient() as client:
+        for number in range(PRIOR_WRITES):
+            await client.put(endpoint, f"/prior/{number}".encode(), b"value")
 
 
 def measure_under_load(cluster: kube.Cluster, local: LocalCluster, report: Report) -> None:

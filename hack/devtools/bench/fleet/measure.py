@@ -35,6 +35,9 @@ RESTART_TIMEOUT_SECONDS = 600.0
 #: The control plane has processed the copies when the machine uses less than this many cores.
 IDLE_CORES = 0.7
 IDLE_SAMPLE_SECONDS = 3.0
+#: Polls become due while the operator renders its metrics, so the queue of a large fleet never looks empty.
+SHORT_QUEUE_KEYS = 30
+QUEUE_POLL_SECONDS = 10.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -131,6 +134,7 @@ def measure_size(simulation: Simulation, settings: Settings, original: copies.Or
         result.restart_s = round(time.monotonic() - started, 1)
         log(f"The operator observed {total} clusters in {result.restart_s} s.")
     with report_failure("the steady state"):
+        wait_until_queue_is_short(cluster)
         log(f"Requests since the restart: {audit.breakdown(read_until_quiet(simulation.audit_log), per=1)}")
         result.clusters = sum(
             is_ready(etcd) for etcd in cluster.list("etcdclusters") if etcd["metadata"]["name"] == NAME
@@ -260,6 +264,19 @@ def wait_until_observed(simulation: Simulation, clusters: int) -> None:
     if not poll(are_all_observed, timeout=RESTART_TIMEOUT_SECONDS):
         observed = simulation.count_observed()
         raise kube.Timeout(f"The operator queried {observed} of {clusters} clusters in {RESTART_TIMEOUT_SECONDS:g} s.")
+
+
+def wait_until_queue_is_short(cluster: kube.Cluster) -> None:
+    """Wait for the first reconciles of the bindings and schedules, which follow those of the clusters."""
+    started = time.monotonic()
+    while time.monotonic() - started < RESTART_TIMEOUT_SECONDS:
+        lines = environment.operator_metrics(cluster, environment.leader_pod(cluster)).splitlines()
+        depth = sum(float(line.split()[-1]) for line in lines if line.startswith(f"{PREFIX}_queue_depth{{"))
+        if depth <= SHORT_QUEUE_KEYS:
+            log(f"The work queue was short after another {time.monotonic() - started:.0f} s.")
+            return
+        time.sleep(QUEUE_POLL_SECONDS)
+    log(f"The work queue is still long after {RESTART_TIMEOUT_SECONDS:g} s.")
 
 
 def scale_operator(cluster: kube.Cluster, replicas: int) -> None:

@@ -20,7 +20,7 @@ from devtools import environment, kube
 from devtools.bench import steady_state
 from devtools.bench.baseline import VERSION
 from devtools.bench.fleet import audit
-from etcd_operator.core.kube.names import CLIENT_PORT
+from etcd_operator.core.kube.names import CLIENT_PORT, METRICS_PORT
 from localcluster.build import gobuild
 from localcluster.cluster import Cluster as LocalCluster
 from localcluster.cluster import remove
@@ -242,6 +242,7 @@ def _forward_to_stand_in(node: Node, address: str) -> None:
         chain prerouting {{
             type nat hook prerouting priority dstnat;
             ip daddr {POD_CIDR} tcp dport {CLIENT_PORT} dnat to {address}:{ETCD_PORT}
+            ip daddr {POD_CIDR} tcp dport {METRICS_PORT} dnat to {address}:{CONTROL_PORT}
         }}
     }}
     """

@@ -1,7 +1,8 @@
 // Command stand-in replaces what kwok does not simulate in `hack/bench fleet`: etcd and the scheduler.
 //
 // The TLS server name identifies the member. On the first connection to a cluster, the stand-in reads the Secret and
-// the ConfigMap that the member's pod would mount. Every member is healthy, and no member stores data.
+// the ConfigMap that the member's pod would mount. Every member is healthy, and no member stores data. The revision
+// rises as it does under an API server, which makes the operator read the members' metrics.
 package main
 
 import (
@@ -41,17 +42,23 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// The values of a new, idle etcd cluster.
+// The values of a new etcd cluster.
 const (
 	raftTerm  = 2
 	raftIndex = 9
-	revision  = 1
 	dbBytes   = 20480
 )
 
+const writeInterval = 100 * time.Millisecond
+
+var startedAt = time.Now()
+
+// Stands for the metrics that the operator downloads and skips. A member has about 200 KB of them.
+var otherMetrics = strings.Repeat("etcd_debugging_other_duration_seconds_bucket{le=\"0.001\"} 0\n", 3400)
+
 var (
 	etcdAddress    = flag.String("etcd-address", "", "listen address for etcd's gRPC API")
-	controlAddress = flag.String("control-address", "", "listen address for /observed")
+	controlAddress = flag.String("control-address", "", "listen address for /observed and /metrics")
 	etcdVersion    = flag.String("etcd-version", "", "version that the members report")
 	schedulerName  = flag.String("scheduler-name", "", "spec.schedulerName of the pods to bind")
 	nodeNames      = flag.String("nodes", "", "comma-separated names of the nodes to bind pods to")
@@ -143,8 +150,27 @@ func (c *cluster) isObserved() bool {
 	return c.confirmed.Load()
 }
 
+func revision() int64 {
+	return 2 + int64(time.Since(startedAt)/writeInterval)
+}
+
+// serveMetrics reports a fast disk. The request does not identify a member, so the response has the ID of any.
+func serveMetrics(response http.ResponseWriter, _ *http.Request) {
+	fmt.Fprint(response, otherMetrics)
+	writes := revision()
+	for _, operation := range []string{"wal_fsync", "backend_commit"} {
+		fmt.Fprintf(response, "etcd_disk_%s_duration_seconds_sum %.3f\n", operation, float64(writes)/1000)
+		fmt.Fprintf(response, "etcd_disk_%s_duration_seconds_count %d\n", operation, writes)
+	}
+	fmt.Fprintf(response, "etcd_server_has_leader 1\netcd_server_proposals_applied_total %d\n", raftIndex)
+	for _, id := range memberIDs.Range {
+		fmt.Fprintf(response, "etcd_server_id{server_id=\"%x\"} 1\n", id)
+		break
+	}
+}
+
 func (m *member) header() *pb.ResponseHeader {
-	return &pb.ResponseHeader{ClusterId: m.cluster.id, MemberId: m.id, Revision: revision, RaftTerm: raftTerm}
+	return &pb.ResponseHeader{ClusterId: m.cluster.id, MemberId: m.id, Revision: revision(), RaftTerm: raftTerm}
 }
 
 type server struct {
@@ -332,6 +358,7 @@ func main() {
 	grpc_health_v1.RegisterHealthServer(etcd, health.NewServer())
 	go func() { log.Fatal(etcd.Serve(listener)) }()
 
+	http.HandleFunc("GET /metrics", serveMetrics)
 	http.HandleFunc("GET /observed", s.countObserved)
 	http.HandleFunc("DELETE /observed", s.resetObserved)
 	log.Fatal(http.ListenAndServe(*controlAddress, nil))
