@@ -114,7 +114,7 @@ class ModelClient:
             )
             for key in keys[:limit]
         )
-        return Page(pairs=pairs, more=len(keys) > limit, revision=data.revision)
+        return Page(pairs=pairs, more=len(keys) > limit, revision=data.revision, count=len(keys))
 
     async def member_add(
         self, endpoint: Endpoint, peer_urls: tuple[str, ...], *, learner: bool = True, **_: float

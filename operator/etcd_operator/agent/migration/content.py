@@ -2,10 +2,9 @@
 
 import hashlib
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from itertools import pairwise
 
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.auth import read_each
@@ -24,11 +23,10 @@ _KEY_HEADER = struct.Struct(">6q")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Keys:
-    """All keys at one revision. `page_ends` has the last key of each page."""
+    """All keys at one revision."""
 
     count: int
     digest: str
-    page_ends: tuple[bytes, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -58,24 +56,14 @@ def encode_keys(pairs: Iterable[KeyValue]) -> bytes:
     return b"".join(parts)
 
 
-async def read_keys(
-    client: EtcdClient, endpoint: Endpoint, revision: int, progress: Progress, splits: Sequence[bytes] = ()
-) -> Keys:
-    """Hash all keys at the revision. Raises `EtcdError`.
-
-    For each page, etcd counts all keys up to the end of the range, which takes quadratic time in total. `splits` are
-    ascending keys that divide the keyspace into shorter ranges. They do not affect the digest.
-    """
+async def read_keys(client: EtcdClient, endpoint: Endpoint, revision: int, progress: Progress) -> Keys:
+    """Hash all keys at the revision. Raises `EtcdError`."""
     digest, count = hashlib.sha256(), 0
-    page_ends: list[bytes] = []
-    for start, end in pairwise([UNBOUNDED, *(key + b"\0" for key in splits), UNBOUNDED]):
-        async for page in read_pages(client, endpoint, start, end, revision=revision, max_keys=MAX_KEYS_PER_PAGE):
-            digest.update(encode_keys(page.pairs))
-            count += len(page.pairs)
-            progress.done = count
-            if page.more and page.pairs:
-                page_ends.append(page.pairs[-1].key)
-    return Keys(count=count, digest=digest.hexdigest(), page_ends=tuple(page_ends))
+    async for page in read_pages(client, endpoint, UNBOUNDED, UNBOUNDED, revision=revision, max_keys=MAX_KEYS_PER_PAGE):
+        digest.update(encode_keys(page.pairs))
+        count += len(page.pairs)
+        progress.done = count
+    return Keys(count=count, digest=digest.hexdigest())
 
 
 async def read_leases(client: EtcdClient, endpoint: Endpoint) -> dict[int, int]:

@@ -55,7 +55,7 @@ async def _compare(task: VerifyTask, source: Cluster, target: Cluster, progress:
         await _confirm_target(task, client, member)
         progress.begin("Comparing", source_keys.count)
         content = Content(
-            keys=await read_keys(client, member.endpoint, task.revision, progress, source_keys.page_ends),
+            keys=await read_keys(client, member.endpoint, task.revision, progress),
             leases=await read_leases(client, member.endpoint),
             accounts=await read_accounts(client, member.endpoint),
         )

@@ -432,7 +432,7 @@ class EtcdClient:
         response = limits.parse_response(rpc.RangeResponse, content)
         limits.check_count(response.kvs, limit, "keys")
         pairs = tuple(_key_value(pair) for pair in response.kvs)
-        return Page(pairs=pairs, more=bool(response.more), revision=int(response.header.revision))
+        return Page(pairs=pairs, more=bool(response.more), revision=int(response.header.revision), count=response.count)
 
     async def count(
         self,

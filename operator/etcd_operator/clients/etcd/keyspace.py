@@ -15,6 +15,8 @@ from etcd_operator.core.etcd.model import Comparison, Endpoint, KeyspaceSummary,
 
 #: A Kubernetes object has a few kilobytes, and a response is limited to 4 MiB.
 KEYS_PER_PAGE = 200
+#: A range with more pages than this is divided.
+_MAX_PAGES_PER_RANGE = 16
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -152,17 +154,22 @@ async def read_pages(
 ) -> AsyncIterator[Page]:
     """Yield the keys in [start, end) in at least one page. The page size adapts to the values. Raises `EtcdError`.
 
+    The keys are in ascending order, and any page can be empty. For each page, etcd counts all keys up to the end of the
+    requested range, which takes quadratic time in total. A long range is therefore divided.
+
     Args:
         revision: None reads all pages at the revision of the first. 0 reads each at the latest revision.
         max_keys: The limit for a page. etcd loads all of a page's values, even if the response is then too large.
     """
-    cursor, limit = start, min(KEYS_PER_PAGE, max_keys)
-    while True:
+    limit = min(KEYS_PER_PAGE, max_keys)
+    ranges = [(start, end)]  # The last one has the lowest keys.
+    while ranges:
+        cursor, range_end = ranges[-1]
         try:
             page = await etcd.range(
                 endpoint,
                 cursor,
-                end,
+                range_end,
                 limit=limit,
                 revision=revision or 0,
                 keys_only=keys_only,
@@ -176,22 +183,29 @@ async def read_pages(
         if revision is None:
             revision = page.revision
         yield page
-        if not page.more:
-            return
-        if not page.pairs or page.pairs[-1].key < cursor:
-            raise invalid_response("announces more keys, but does not advance")
-        cursor = page.pairs[-1].key + b"\0"
-        if sum(len(pair.key) + len(pair.value) for pair in page.pairs) < MAX_DATA_BYTES / 4:
+        ranges[-1:] = _remaining_ranges(page, cursor, range_end)
+        if page.more and sum(len(pair.key) + len(pair.value) for pair in page.pairs) < MAX_DATA_BYTES / 4:
             limit = min(max_keys, 2 * limit)
         del page
+
+
+def _remaining_ranges(page: Page, start: bytes, end: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the parts of [start, end) that follow its first page, in descending order. Raises `EtcdError`."""
+    if not page.more:
+        return []
+    if not page.pairs or page.pairs[-1].key < start:
+        raise invalid_response("announces more keys, but does not advance")
+    last_key = page.pairs[-1].key
+    if page.count <= _MAX_PAGES_PER_RANGE * len(page.pairs):
+        return [(last_key + b"\0", end)]
+    return [(part_start, part_end) for _, part_start, part_end in _split_after(last_key, end)]
 
 
 async def read_pages_breadth_first(etcd: EtcdClient, endpoint: Endpoint, *, max_keys: int) -> AsyncIterator[Page]:
     """Yield each of the member's keys once, with serializable reads at the latest revision. Raises `EtcdError`.
 
     After each page, the rest of its range is split where a prefix of the last key ends. Ranges with shorter prefixes
-    are read first, so the first pages are spread over the keyspace. Small ranges are also cheaper, because etcd counts
-    all keys in the requested range for each page.
+    are read first, so the first pages are spread over the keyspace.
     """
     ranges = [(0, b"\0", b"\0")]  # The prefix length, the start and the end. For etcd, the end "\0" is unbounded.
     while ranges:
@@ -204,7 +218,10 @@ async def read_pages_breadth_first(etcd: EtcdClient, endpoint: Endpoint, *, max_
 
 
 def _split_after(key: bytes, end: bytes) -> list[tuple[int, bytes, bytes]]:
-    """Split the range between `key` and `end` at the end of the key's shortest prefix that ends in the range."""
+    """Split the range between `key` and `end` at the end of the key's shortest prefix that ends in the range.
+
+    Return the prefix length, the start and the end of each part, in descending order.
+    """
     start = key + b"\0"
     for length, byte in enumerate(key, 1):
         if byte == 0xFF:

@@ -106,6 +106,8 @@ class Page:
     pairs: tuple[KeyValue, ...]
     more: bool
     revision: int
+    #: The number of keys in the whole requested range.
+    count: int
 
 
 class AlarmKind(StrEnum):

@@ -66,7 +66,7 @@ class KeyReader:
         if self._times_out:
             raise EtcdError(ErrorKind.TIMEOUT, "context deadline exceeded")
         pairs = [pair for pair in self._pairs if start <= pair.key and (end == b"\0" or pair.key < end)]
-        return Page(pairs=tuple(pairs[:limit]), more=len(pairs) > limit, revision=self._revision)
+        return Page(pairs=tuple(pairs[:limit]), more=len(pairs) > limit, revision=self._revision, count=len(pairs))
 
 
 class Jobs:

@@ -79,7 +79,7 @@ class _Client:
         pairs = [
             _pair(key, revision) for key, revision in sorted(_revisions(data).items()) if start <= key.encode() < end
         ]
-        return Page(pairs=tuple(pairs[:limit]), more=len(pairs) > limit, revision=data.revision)
+        return Page(pairs=tuple(pairs[:limit]), more=len(pairs) > limit, revision=data.revision, count=len(pairs))
 
     async def write_guarded(self, endpoint: Endpoint, writes: Sequence[GuardedWrite]) -> list[bool]:
         leader = self._leader()

@@ -47,7 +47,7 @@ class FakeEtcd:
             for key, revision in sorted(self.keys.items())
             if start <= key < end
         )
-        return Page(pairs=pairs, more=False, revision=self.revision)
+        return Page(pairs=pairs, more=False, revision=self.revision, count=len(pairs))
 
     def _count_request(self) -> None:
         self.requests += 1
