@@ -9,6 +9,7 @@ outage makes both replicas lose the Lease, and CrashLoopBackOff could delay thei
 
 import asyncio
 import contextlib
+import gc
 import logging
 import os
 import resource
@@ -228,6 +229,7 @@ class Operator:
             stack.push_async_callback(kube.close)
             events = EventRecorder(kube, instance=settings.pod_name)
             controllers = self._controller_factory(kube, events, settings, self._metrics)
+            gc.freeze()  # Otherwise, each full collection traverses all modules and models.
 
             if await _run_until_stopped(stop, self._wait_until_able_to_watch(kube, controllers)):
                 return

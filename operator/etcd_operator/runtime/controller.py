@@ -62,7 +62,7 @@ FAILURE_STATUS_INTERVAL_SECONDS = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """Identifies one of the operator's custom resources."""
+    """Identifies one of the operator's custom resources, or a watched object that one of them depends on."""
 
     kind: str
     namespace: str

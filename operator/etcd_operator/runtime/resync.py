@@ -15,7 +15,7 @@ import structlog
 
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
-from etcd_operator.clients.kube.resources import OWN_KINDS
+from etcd_operator.clients.kube.resources import ETCDCLUSTERS, OWN_KINDS
 from etcd_operator.core.backoff import Backoff
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.dispatcher import Dispatcher
@@ -93,6 +93,10 @@ class Resync:
             except KubeError as error:
                 failed[kind, namespace] = error
                 continue
+            if kind == ETCDCLUSTERS.kind and not is_periodic:
+                # As an event, such a key has a higher priority than the others.
+                for name in self._cache.unhealthy_clusters(namespace):
+                    self._dispatcher.add(Key(kind, *name))
             self._dispatcher.add_all(kind, namespace, [Key(kind, *name) for name in names], is_periodic=is_periodic)
             log.debug("resync.completed", kind=kind, namespace=namespace or "all", objects=len(names))
         return failed

@@ -1,8 +1,8 @@
 """Feeds the watch cache from Kopf's watches, and converts their events to work queue keys.
 
-Kopf watches the operator's custom resources and the objects that they own. It writes nothing: no finalizers, progress
-annotations or Events. A middleware of its HTTP session stores each list in the cache, because Kopf reports neither
-the end of a list nor the deletions that it missed before one.
+Kopf watches the operator's custom resources and the objects that they own or configure. It writes nothing: no
+finalizers, progress annotations or Events. A middleware of its HTTP session stores each list in the cache, because Kopf
+reports neither the end of a list nor the deletions that it missed before one.
 
 Kopf runs in a separate thread with its own event loop. When it exits, it cancels every task on its loop that started
 after it. On a shared loop, restarting Kopf after an unrecoverable error would also cancel the controllers.
@@ -23,30 +23,35 @@ import kopf
 import structlog
 
 from etcd_operator.clients.http import read_body
-from etcd_operator.clients.kube.cache import Entry, WatchCache, version_of
+from etcd_operator.clients.kube.cache import Entry, WatchCache, is_watched, version_of
 from etcd_operator.clients.kube.client import RequestObserver
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.decoding import check_event, check_page
-from etcd_operator.clients.kube.resources import CLUSTER_KINDS, JOBS, OWN_KINDS, Resource
+from etcd_operator.clients.kube.resources import CLUSTER_KINDS, DEPLOYMENTS, JOBS, OWN_KINDS, STATEFULSETS, Resource
 from etcd_operator.core.budget import MIB, Budget, BudgetError, check_limits, count_values
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
     CLUSTER_LABEL,
+    COPY_BINDING_ANNOTATION,
     HELPER_FOR,
     MANAGED_BY_LABEL,
     MANAGER,
     Manifest,
 )
+from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import list_names
 from etcd_operator.runtime.controller import Key
 
 #: Events for these resources are mapped to a custom resource through the object's labels and annotations.
 OWNED_RESOURCES = (*CLUSTER_KINDS.values(), JOBS)
+#: An ApiServerBinding can configure any object of these kinds, so their watches have no label selector. The objects
+#: without the operator's label are not cached.
+WORKLOAD_RESOURCES = (DEPLOYMENTS, STATEFULSETS)
 
 #: Objects per page of a list.
 PAGE_SIZE = 100
-#: A larger page is requested again with fewer objects. Kopf keeps one parsed page of every kind in memory.
+#: A larger page is requested again with fewer objects.
 PAGE_BUDGET = Budget(max_bytes=4 * MIB, max_values=150_000)
 #: Interval between attempts to load credentials.
 LOGIN_INTERVAL_SECONDS = 2.0
@@ -66,6 +71,23 @@ TRIAL_FIELD_SELECTOR = f"metadata.namespace={MANAGER}-watch-trial"
 Scope = tuple[Resource, str | None]
 
 log = structlog.get_logger(__name__)
+
+
+def event_keys(resource: Resource, raw: Manifest) -> Iterator[Key]:
+    """Yield the key of a changed object, and the keys of the custom resources that it belongs to."""
+    changed = KubeObject(raw)
+    yield Key(resource.kind, changed.namespace, changed.name)
+    if resource.kind in OWN_KINDS:
+        return
+    kind, _, name = changed.annotations.get(HELPER_FOR, "").partition("/")
+    if kind in OWN_KINDS and name:
+        yield Key(kind, changed.namespace, name)
+    if binding := changed.annotations.get(COPY_BINDING_ANNOTATION):
+        yield Key("ApiServerBinding", changed.namespace, binding)
+    if cluster := changed.labels.get(CLUSTER_LABEL):
+        yield Key("EtcdCluster", changed.namespace, cluster)
+    elif cluster := changed.labels.get(CLIENT_CLUSTER):
+        yield Key("EtcdCluster", changed.labels.get(CLIENT_NAMESPACE, ""), cluster)
 
 
 class WatchError(Exception):
@@ -93,7 +115,6 @@ class Watcher:
             on_list: Called when a watch has listed its objects, which means that events may have been missed.
             observer: Called in the watch thread after each request.
         """
-        self._kinds = tuple(kinds)
         self._namespaces = tuple(namespaces)
         self._resources = (*(OWN_KINDS[kind] for kind in kinds), *OWNED_RESOURCES)
         self._scopes: dict[str, Scope] = {
@@ -222,7 +243,7 @@ class Watcher:
         settings.networking.error_backoffs = _Backoffs()
         settings.queueing.idle_timeout = 0.1  # An idle worker keeps its object in memory.
         settings.queueing.exit_timeout = 0.5
-        for owned in OWNED_RESOURCES:
+        for owned in set(OWNED_RESOURCES).difference(WORKLOAD_RESOURCES):
             settings.watching.label_selectors[owned.group, owned.version, owned.plural] = (
                 f"{MANAGED_BY_LABEL}={MANAGER}"
             )
@@ -230,33 +251,20 @@ class Watcher:
 
     def _handler(self, resource: Resource) -> Callable[..., Any]:
         async def handle(event: Any, **_: Any) -> None:
-            if event["type"] is None:  # A listed object, which `_list_page` has stored.
-                return
             raw = event["object"]
             metadata = raw["metadata"]
-            if event["type"] == "DELETED":
+            if event["type"] == "DELETED" or not is_watched(resource, raw):
                 self._notify(self._cache.delete, resource, (metadata["namespace"], metadata["name"]), version_of(raw))
             else:
                 self._notify(self._cache.put, resource, Entry.of(resource, raw))
-            if resource.kind in OWN_KINDS:
-                self._notify(self._on_change, Key(resource.kind, metadata["namespace"], metadata["name"]))
-                return
-            labels = metadata.get("labels") or {}
-            owner = str((metadata.get("annotations") or {}).get(HELPER_FOR, ""))
-            for kind in self._kinds:
-                if owner.startswith(f"{kind}/"):
-                    self._notify(self._on_change, Key(kind, metadata["namespace"], owner.partition("/")[2]))
-            if cluster := labels.get(CLUSTER_LABEL):
-                self._notify(self._on_change, Key("EtcdCluster", metadata["namespace"], cluster))
-            elif (cluster := labels.get(CLIENT_CLUSTER)) and self._watches_namespace(
-                namespace := labels.get(CLIENT_NAMESPACE, "")
-            ):
-                self._notify(self._on_change, Key("EtcdCluster", namespace, cluster))
+            for key in event_keys(resource, raw):
+                if self._watches_namespace(key.namespace):
+                    self._notify(self._on_change, key)
 
         return handle
 
     def _watches_namespace(self, namespace: str) -> bool:
-        """Return whether the operator watches `namespace`, which comes from a label that anyone can set."""
+        """Return whether the operator watches `namespace`, which can come from a label that anyone can set."""
         return bool(namespace) and (not self._namespaces or namespace in self._namespaces)
 
     def _notify(self, callback: Callable[..., object], *args: object) -> None:
@@ -345,7 +353,7 @@ class Watcher:
     async def _list_page(
         self, scope: Scope, request: aiohttp.ClientRequest, handler: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """Request the next page of a list and store it. Kopf receives placeholders for oversized objects."""
+        """Request the next page of a list and store it. Kopf gets no items, because it needs only the version."""
         while True:
             page_size = self._page_sizes.get(scope, PAGE_SIZE)
             request.url = request.url.update_query(limit=page_size)
@@ -363,10 +371,12 @@ class Watcher:
         if len(content) < PAGE_BUDGET.max_bytes / 4 and values < PAGE_BUDGET.max_values / 4:
             self._page_sizes[scope] = min(PAGE_SIZE, 2 * page_size)
         metadata, items = check_page(content)
-        page: Manifest = {"metadata": metadata, "items": [item.parse() for item in items]}
+        page: Manifest = {"metadata": metadata, "items": []}
+        resource, _ = scope
+        entries = [Entry.of(resource, raw) for item in items if is_watched(resource, raw := item.parse())]
         if "continue" not in request.url.query:
             self._notify(self._cache.begin_list, *scope)
-        self._notify(self._cache.add_page, *scope, [Entry.of(scope[0], raw) for raw in page["items"]])
+        self._notify(self._cache.add_page, *scope, entries)
         if not metadata.get("continue"):
             self._notify(self._cache.end_list, *scope, version_of(page))
             self._notify(self._on_list)

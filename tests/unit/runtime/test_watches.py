@@ -33,7 +33,7 @@ async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[K
         ("EtcdCluster",), namespaces, cache=WatchCache(NO_API), on_change=keys.append, on_list=lambda: None
     )
     handler: Any = watcher._handler(SECRETS)
-    metadata = {"name": "s", "namespace": "ns", "labels": labels, "resourceVersion": "1"}
+    metadata = {"name": "s", "namespace": "x", "labels": labels, "resourceVersion": "1"}
     await handler(event={"type": "ADDED", "object": {"metadata": metadata}})
     await asyncio.sleep(0)
     return keys
@@ -42,7 +42,7 @@ async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[K
 @pytest.mark.parametrize(
     ("labels", "namespaces", "expected"),
     [
-        pytest.param({CLUSTER_LABEL: "a"}, (), [A], id="in its own namespace"),
+        pytest.param({CLUSTER_LABEL: "a"}, (), [Key("EtcdCluster", "x", "a")], id="in its own namespace"),
         pytest.param({CLIENT_CLUSTER: "a", CLIENT_NAMESPACE: "ns"}, (), [A], id="a client's copy"),
         pytest.param({CLIENT_CLUSTER: "a", CLIENT_NAMESPACE: "ns"}, ("ns", "x"), [A], id="watched namespace"),
         pytest.param({CLIENT_CLUSTER: "a", CLIENT_NAMESPACE: "ns"}, ("x",), [], id="unwatched namespace"),
@@ -52,7 +52,7 @@ async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[K
     ],
 )
 def test_labels_map_to_cluster_key(labels: dict[str, str], namespaces: tuple[str, ...], expected: list[Key]) -> None:
-    assert asyncio.run(keys_of(labels, namespaces)) == expected
+    assert asyncio.run(keys_of(labels, namespaces)) == [Key("Secret", "x", "s"), *expected]
 
 
 async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

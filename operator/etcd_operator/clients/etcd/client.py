@@ -1,8 +1,7 @@
 """gRPC client for etcd's unary calls.
 
 Each method calls one member and converts gRPC failures to `EtcdError`. The client does not retry or fail over, because
-callers target specific members. Idle connections are closed, so a cluster in steady state holds none. All timeouts are
-in seconds.
+callers target specific members. Idle connections are closed. All timeouts are in seconds.
 
 The only retry is for an endpoint with a `login`. If etcd denies a request, the client gets a new token from that member
 and repeats the request once. This covers both the first request and an expired token.
@@ -14,7 +13,7 @@ import asyncio
 import contextlib
 import ipaddress
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -43,6 +42,8 @@ from etcd_operator.core.etcd.model import (
 
 #: Long enough to reuse a connection for all calls of one reconcile.
 IDLE_TIMEOUT_SECONDS = 3.0
+#: The same for a connection that `EtcdClient.keep_open` has kept.
+KEPT_IDLE_TIMEOUT_SECONDS = 60.0
 
 #: A login needs a quorum and a bcrypt comparison.
 _LOGIN_TIMEOUT_SECONDS = 5.0
@@ -84,7 +85,13 @@ class _Connection:
     channel: Any
     calls: int = 0
     broken: bool = False
+    is_kept: bool = False
     idle_timer: asyncio.TimerHandle | None = None
+
+    def cancel_idle_timer(self) -> None:
+        if self.idle_timer is not None:
+            self.idle_timer.cancel()
+            self.idle_timer = None
 
 
 class EtcdClient:
@@ -133,6 +140,19 @@ class EtcdClient:
     @property
     def open_connections(self) -> int:
         return len(self._connections)
+
+    def keep_open(self, endpoints: Iterable[Endpoint]) -> None:
+        """Let the existing connections to these members stay idle for `KEPT_IDLE_TIMEOUT_SECONDS`."""
+        for key, connection in self._find_connections(endpoints):
+            connection.is_kept = True
+            self._release(key, connection)
+
+    def close_kept(self, endpoints: Iterable[Endpoint]) -> None:
+        """Close the connections that `keep_open` has kept, once their running calls have finished."""
+        for key, connection in self._find_connections(endpoints):
+            if connection.is_kept:
+                del self._connections[key]
+                self._release(key, connection)
 
     # Queries
 
@@ -508,6 +528,10 @@ class EtcdClient:
             raise error
         return result
 
+    def _find_connections(self, endpoints: Iterable[Endpoint]) -> Iterator[tuple[_ConnectionKey, _Connection]]:
+        keys = ((endpoint, limits.MAX_RESPONSE_BYTES) for endpoint in endpoints)
+        return ((key, self._connections[key]) for key in keys if key in self._connections)
+
     def _connect(self, key: _ConnectionKey) -> _Connection:
         if self._closed:
             raise EtcdError(ErrorKind.UNAVAILABLE, "the client is closing")
@@ -515,9 +539,7 @@ class EtcdClient:
         if connection is None:
             endpoint, max_bytes = key
             connection = self._connections[key] = _Connection(open_channel(endpoint, grpc.aio, max_bytes=max_bytes))
-        elif connection.idle_timer is not None:
-            connection.idle_timer.cancel()
-            connection.idle_timer = None
+        connection.cancel_idle_timer()
         return connection
 
     def _release(self, key: _ConnectionKey, connection: _Connection) -> None:
@@ -528,15 +550,15 @@ class EtcdClient:
             if not connection.calls:
                 self._close(connection)
         elif not connection.calls:
-            connection.idle_timer = asyncio.get_running_loop().call_later(self._idle, self._drop, key)
+            connection.cancel_idle_timer()
+            seconds = KEPT_IDLE_TIMEOUT_SECONDS if connection.is_kept else self._idle
+            connection.idle_timer = asyncio.get_running_loop().call_later(seconds, self._drop, key)
 
     def _drop(self, key: _ConnectionKey) -> None:
         self._close(self._connections.pop(key))
 
     def _close(self, connection: _Connection) -> None:
-        if connection.idle_timer is not None:
-            connection.idle_timer.cancel()
-            connection.idle_timer = None
+        connection.cancel_idle_timer()
         task = asyncio.ensure_future(_close_channel(connection.channel))
         self._closing.add(task)
         task.add_done_callback(self._closing.discard)

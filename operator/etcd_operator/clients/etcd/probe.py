@@ -46,6 +46,7 @@ async def probe_members(
     *,
     starting: Collection[str] = (),
     leaving: Collection[str] = (),
+    keep_open: bool = False,
     timeout: float = 2.0,
     election: float = 2.0,
     budget: float = PROBE_BUDGET_SECONDS,
@@ -55,10 +56,14 @@ async def probe_members(
     Args:
         starting: Members that just started. They accept connections long before they respond, so the wait is short.
         leaving: Removed members that are shutting down. The waits for a response and for a leader are both short.
+        keep_open: Whether to use the connections of the last such probe, and to keep them. Otherwise they are closed,
+            because only a new handshake shows whether the certificates are still valid and trusted.
         timeout: Seconds per attempt.
         election: Seconds to wait for a member to have a leader.
         budget: Seconds for all queries. Appending the log entry can add a fraction of a second.
     """
+    if not keep_open:
+        client.close_kept(endpoints.values())
     transitioning = {*starting, *leaving}
     answers = await asyncio.gather(
         *(
@@ -76,6 +81,8 @@ async def probe_members(
     confirmed = [name for name, probe in probes.items() if probe.linearizable]
     if confirmed and any(_has_timed_out(probe) for name, probe in probes.items() if name not in transitioning):
         await _append_log_entry(client, endpoints[confirmed[0]])
+    if keep_open:
+        client.keep_open(endpoints.values())
     return probes
 
 

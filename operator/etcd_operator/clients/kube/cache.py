@@ -25,7 +25,14 @@ from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, TooLarge
 from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList, is_left_out
-from etcd_operator.clients.kube.resources import APISERVERBINDINGS, OWN_KINDS, SECRETS, Resource
+from etcd_operator.clients.kube.resources import (
+    APISERVERBINDINGS,
+    ETCDCLUSTERS,
+    OWN_KINDS,
+    SECRETS,
+    STATEFULSETS,
+    Resource,
+)
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.budget import count_values
 from etcd_operator.core.kube.names import (
@@ -40,6 +47,7 @@ from etcd_operator.core.kube.names import (
     STORE_POD_LABEL,
     Manifest,
 )
+from etcd_operator.core.kube.views import KubeObject
 
 #: Limit for the JSON of one object. The operator's own objects have about 10 KiB, but anyone can set its labels.
 MAX_OBJECT_BYTES = 128 * 1024
@@ -62,6 +70,8 @@ MAX_NAMESPACE_LISTS = 4
 MAX_SCAN_READS = 100
 #: The index key for ApiServerBindings that are too large to parse, so that the cluster they reference is unknown.
 _OVERSIZED_TERM = "oversized"
+#: The index key for degraded EtcdClusters, and for StatefulSets that lack a ready pod.
+_UNHEALTHY_TERM = "unhealthy"
 
 T = TypeVar("T")
 
@@ -305,6 +315,11 @@ class WatchCache:
             return [entry.location for entry in scope.find(namespace)]
         return await self._kube.names(resource, namespace)
 
+    def unhealthy_clusters(self, namespace: str | None) -> Sequence[Location]:
+        """Return the cached EtcdClusters that are degraded, or whose StatefulSet has lost a ready pod since."""
+        scopes = filter(None, (self._scope(resource, namespace) for resource in (ETCDCLUSTERS, STATEFULSETS)))
+        return sorted({entry.location for scope in scopes for entry in scope.find(namespace, _UNHEALTHY_TERM)})
+
     async def wait_for_lists(self, seconds: float) -> None:
         """Wait until every watch either works or has failed, for at most `seconds`."""
         with contextlib.suppress(TimeoutError):
@@ -467,7 +482,7 @@ Reader = Kube | WatchCache
 
 
 def is_watched(resource: Resource, raw: Manifest) -> bool:
-    """Return whether the watch of an object's kind reports the object."""
+    """Return whether the cache holds the object, provided that its kind has a watch."""
     return resource.kind in OWN_KINDS or (raw["metadata"].get("labels") or {}).get(MANAGED_BY_LABEL) == MANAGER
 
 
@@ -496,7 +511,16 @@ def _index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
     uid = (raw["metadata"].get("annotations") or {}).get(CLIENT_UID)
     if resource == SECRETS and uid:
         terms.append(_copy_term((labels.get(CLIENT_NAMESPACE, ""), labels.get(CLIENT_CLUSTER, "")), uid))
+    if _is_unhealthy(resource, KubeObject(raw)):
+        terms.append(_UNHEALTHY_TERM)
     return tuple(terms)
+
+
+def _is_unhealthy(resource: Resource, item: KubeObject) -> bool:
+    if resource == STATEFULSETS:
+        return bool(item.status.get("readyReplicas", 0) < item.spec.get("replicas", 0))
+    conditions = item.status.get("conditions", ()) if resource == ETCDCLUSTERS else ()
+    return any((condition["type"], condition["status"]) == ("Degraded", "True") for condition in conditions)
 
 
 def _copy_term(cluster: Location, uid: str) -> str:

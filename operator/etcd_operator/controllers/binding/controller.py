@@ -1,20 +1,21 @@
 """The ApiServerBinding reconcile loop: observe, plan, execute, update the status."""
 
 import random
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from etcd_operator.api.binding import ApiServerBindingStatus, has_migration
+from etcd_operator.api.binding import ApiServerBinding, ApiServerBindingStatus, has_migration
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import Forbidden, NotFound, Unavailable
+from etcd_operator.clients.kube.resources import BY_KIND, Resource
 from etcd_operator.controllers.binding.execute import BindingExecutor
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.observe.destinations import Destinations
 from etcd_operator.controllers.binding.observe.drift import DriftHistory
 from etcd_operator.controllers.binding.observe.history import TemplateHistory
 from etcd_operator.controllers.binding.observe.leases import LeaseReader, LeaseWatch, ProcessKey
-from etcd_operator.controllers.binding.observe.observer import Observer
+from etcd_operator.controllers.binding.observe.observer import Observer, workload_key
 from etcd_operator.controllers.binding.plan import deletion, migration, renewal, rules, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.configuration import Missing, plan_configuration, plan_restart
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_object
@@ -37,14 +38,15 @@ from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Step, update_metadata
 from etcd_operator.runtime.controller import BaseController, Context, Key, Memory, Priority, RejectedError, Result
 
-#: Poll intervals during a rollout, when first blocked, and in steady state. The steady poll only needs to detect edits
-#: to the workload, because a watch reports changes to the EtcdCluster.
+#: Poll intervals during a rollout, when first blocked, and in steady state.
 ROLLOUT_POLL_SECONDS, BLOCKED_POLL_SECONDS, STEADY_POLL_SECONDS = 1.0, 5.0, 10.0
 #: Poll interval for an unreachable target cluster. Each attempt occupies a worker for several seconds.
 UNREACHABLE_POLL_SECONDS = 30.0
-#: Scales the steady poll interval with the number of bindings. With 1,000 bindings, each is polled as often as a
-#: cluster's health. Polling them once a minute took more than a third of a core.
+#: Scales the steady poll interval with the number of bindings.
 STEADY_POLL_SECONDS_PER_BINDING = 0.1
+#: While the watch of its workload works, a steady binding skips its polls for this long. The remaining ones find
+#: changes of pods that the workload's status does not show. Each costs two requests.
+MIN_WATCHED_SECONDS, WATCHED_SECONDS_PER_BINDING = 60.0, 2.0
 #: How long to reuse a data comparison that blocks the change.
 COMPARISON_TTL_SECONDS = 60.0
 #: How long to retry Forbidden errors from the target cluster during deletion. Each step restarts an API server, and an
@@ -52,6 +54,14 @@ COMPARISON_TTL_SECONDS = 60.0
 FORBIDDEN_GRACE_SECONDS = 120.0
 #: How long the agents or API servers of a migration may fail to respond before ReadyForCutover becomes False.
 RESPONSE_GRACE_SECONDS = 10.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WatchedWorkload:
+    """The kind of a steady binding's workload, and the monotonic time at which it is read without an event."""
+
+    resource: Resource
+    read_at: float
 
 
 @dataclass(kw_only=True, slots=True)
@@ -72,6 +82,8 @@ class BindingMemory(Memory):
     #: The API servers that have not renewed a lease in the EtcdCluster yet.
     lease_watches: dict[ProcessKey, LeaseWatch] = field(default_factory=dict)
     history: TemplateHistory = field(default_factory=TemplateHistory)
+    #: None unless the last reconcile found a workload that needs no change.
+    watched: WatchedWorkload | None = None
 
 
 class ApiServerBindingController(BaseController[BindingMemory]):
@@ -89,6 +101,14 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         destinations = Destinations(context.kube, domain=domain, networks=context.settings.etcd_networks)
         self._leases = LeaseReader(context.etcd, destinations, domain)
         self._observer = Observer(context, self._control_planes, destinations)
+
+    async def poll(self, memory: BindingMemory) -> Result:
+        """Read nothing if the watch of the workload shows that it has not changed."""
+        watched, now = memory.watched, self._clock.monotonic()
+        if watched and now < watched.read_at and self._cache.is_synced(watched.resource, memory.key.namespace):
+            memory.drift.record_unchanged(now)
+            return self._next_steady_poll()
+        return await super().poll(memory)
 
     async def sync_cached(self, memory: BindingMemory, raw: Manifest) -> Result | None:
         """Finish without further reads if the binding is steady or blocked, and its status already says so."""
@@ -173,6 +193,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
 
     async def _observe(self, memory: BindingMemory, raw: Manifest, *, refresh: bool) -> Observation:
         """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""
+        memory.watched = None
+        self._set_dependencies(memory, *_dependency_keys(raw))  # Before the reads, so that no later event is lost.
         observed = await self._observer.observe(raw, self._clock.now(), refresh=refresh)
         desired = client_config.desired_client_config(observed)
         return replace(
@@ -313,10 +335,12 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         )
         if is_rolling_out and plan.problem is None:
             return self._retry_blocked(memory, ROLLOUT_POLL_SECONDS)
+        if plan.is_configured and (workload := workload_key(observed.binding)):
+            seconds = max(MIN_WATCHED_SECONDS, WATCHED_SECONDS_PER_BINDING * len(self._memories))
+            memory.watched = WatchedWorkload(resource=BY_KIND[workload.kind], read_at=self._clock.monotonic() + seconds)
         return self._next_poll(memory, observed, is_blocked=plan.problem is not None)
 
     async def _publish(self, memory: BindingMemory, observed: Observation, status: ApiServerBindingStatus) -> None:
-        self._set_dependencies(memory, *(Key("EtcdCluster", *cluster) for cluster in clusters_of_binding(observed.raw)))
         events = status_events(observed, status)
         await self._write_status(memory.key, observed.raw, status, events, is_due=has_changed(status, observed))
 
@@ -324,8 +348,18 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if is_blocked:
             min_seconds = UNREACHABLE_POLL_SECONDS if observed.unreachable else BLOCKED_POLL_SECONDS
             return self._retry_blocked(memory, min_seconds)
+        return self._next_steady_poll()
+
+    def _next_steady_poll(self) -> Result:
         interval = max(STEADY_POLL_SECONDS, STEADY_POLL_SECONDS_PER_BINDING * len(self._memories))
         return Result(requeue_after=interval * random.uniform(0.8, 1.0), priority=Priority.BACKGROUND)
+
+
+def _dependency_keys(raw: Manifest) -> Iterator[Key]:
+    binding = ApiServerBinding.model_validate(raw)
+    yield from (Key("EtcdCluster", *cluster) for cluster in clusters_of_binding(raw))
+    if workload := workload_key(binding):
+        yield workload
 
 
 def _failed_withdrawal(error: Exception) -> Problem:

@@ -171,6 +171,8 @@ CLIENT_COPIES_FINALIZER = f"{GROUP}/client-secret-copies"
 #: On helper Jobs and pods that work for a resource other than an EtcdCluster: that resource, such as `EtcdBackup/name`.
 #: It is in the same namespace.
 HELPER_FOR = f"{GROUP}/helper-for"
+#: Annotation on a client Secret copy: the name of its binding.
+COPY_BINDING_ANNOTATION = f"{GROUP}/binding"
 #: Blocks the deletion of an EtcdMigration while a switch from the source etcd to the target is in progress.
 MIGRATION_FINALIZER = f"{GROUP}/migration"
 #: Blocks the deletion of an EtcdBackup until its stored data is deleted.

@@ -4,14 +4,12 @@ An object is reconciled only after an event, at the time that its controller req
 that misses a dependency or a deadline therefore stalls here too.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from etcd_operator.clients.kube.cache import is_watched
 from etcd_operator.clients.kube.resources import OWN_KINDS
-from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLUSTER_LABEL, HELPER_FOR, Manifest
-from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.watches import OWNED_RESOURCES
+from etcd_operator.runtime.watches import OWNED_RESOURCES, WORKLOAD_RESOURCES, event_keys
 from model.simulator.operator import Fault, Operator
 from model.simulator.store import Store
 
@@ -65,8 +63,10 @@ class WorkQueue:
         self._queue_events()
         if now >= self._resync_at:
             self._resync_at = now + self._operator.context.settings.resync_seconds
-            for kind in OWN_KINDS:
-                self._changed |= dict.fromkeys(key for raw in self._store.all(kind) for key in _event_keys(raw))
+            for kind, resource in OWN_KINDS.items():
+                self._changed |= dict.fromkeys(
+                    key for raw in self._store.all(kind) for key in event_keys(resource, raw)
+                )
         return list(self._changed | dict.fromkeys(key for key, due_at in self._due_at.items() if due_at <= now))
 
     def _queue_events(self) -> None:
@@ -75,11 +75,12 @@ class WorkQueue:
         self._seen_version = self._store.version
         previous, self._seen = self._seen, {}
         for raw in self._store.all():
-            if raw["kind"] in WATCHED and is_watched(WATCHED[raw["kind"]], raw):
+            resource = WATCHED.get(raw["kind"])
+            if resource and (resource in WORKLOAD_RESOURCES or is_watched(resource, raw)):
                 uid, version = raw["metadata"]["uid"], raw["metadata"]["resourceVersion"]
                 seen_version, keys = previous.pop(uid, ("", ()))
                 if version != seen_version:
-                    keys = tuple(_event_keys(raw))
+                    keys = tuple(event_keys(resource, raw))
                     self._queue(keys)
                 self._seen[uid] = (version, keys)
         for _, keys in previous.values():
@@ -87,7 +88,8 @@ class WorkQueue:
 
     def _queue(self, keys: tuple[Key, ...]) -> None:
         for key in keys:
-            self._changed[key] = None
+            if key.kind in OWN_KINDS:
+                self._changed[key] = None
             for controller in self._operator.controllers.values():
                 self._changed |= dict.fromkeys(sorted(controller.dependents(key), key=str))
 
@@ -105,18 +107,3 @@ class WorkQueue:
         else:
             self.on_reconciled(key)
         return writes
-
-
-def _event_keys(raw: Manifest) -> Iterator[Key]:
-    """Yield the keys that an event for the object queues (see `runtime.watches`)."""
-    changed = KubeObject(raw)
-    if raw["kind"] in OWN_KINDS:
-        yield Key(raw["kind"], changed.namespace, changed.name)
-        return
-    kind, _, name = changed.annotations.get(HELPER_FOR, "").partition("/")
-    if kind in OWN_KINDS:
-        yield Key(kind, changed.namespace, name)
-    if cluster := changed.labels.get(CLUSTER_LABEL):
-        yield Key("EtcdCluster", changed.namespace, cluster)
-    elif cluster := changed.labels.get(CLIENT_CLUSTER):
-        yield Key("EtcdCluster", changed.labels[CLIENT_NAMESPACE], cluster)

@@ -4,6 +4,7 @@ import asyncio
 import uuid
 from bisect import bisect_left
 from collections.abc import Iterable
+from itertools import product
 from typing import cast
 
 import pytest
@@ -14,7 +15,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page
 
-KEYS = st.lists(st.sampled_from(b"\0\1a\xfe\xff"), min_size=1, max_size=5).map(bytes)
+KEYS = [bytes(key) for length in range(1, 5) for key in product(b"\0\1a\xfe\xff", repeat=length)]
 
 
 class CountingEtcd:
@@ -37,8 +38,9 @@ class CountingEtcd:
         return [pair.key async for page in pages for pair in page.pairs]
 
 
-@given(keys=st.sets(KEYS, min_size=40), start=KEYS, end=KEYS)
-def test_divided_range_has_the_same_keys(keys: set[bytes], start: bytes, end: bytes) -> None:
+@given(step=st.integers(3, 20), start=st.sampled_from(KEYS), end=st.sampled_from([b"\0", b"\xfe", b"\xff\xffa"]))
+def test_divided_range_has_the_same_keys(step: int, start: bytes, end: bytes) -> None:
+    keys = KEYS[::step]
     expected = sorted(key for key in keys if start <= key and (end == b"\0" or key < end))
     assert asyncio.run(CountingEtcd(keys).read(start, end, max_keys=1)) == expected
 

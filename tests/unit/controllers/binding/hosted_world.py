@@ -89,7 +89,7 @@ class HostedWorld:
         clock = Clock(now=lambda: START + timedelta(seconds=self.seconds), monotonic=lambda: self.seconds)
         self._controller = ApiServerBindingController(make_context(self.kube, etcd=self.etcd, clock=clock))
 
-    def run(self, times: int = 5, *, seconds: float = 1.0) -> None:
+    def run(self, times: int = 5, *, seconds: float = 1.0, changed: bool = True) -> None:
         """Reconcile repeatedly. Before each reconcile, `seconds` pass and the API servers renew their leases."""
         for _ in range(times):
             self.seconds += seconds
@@ -97,7 +97,7 @@ class HostedWorld:
                 self.etcd.write(key)
             self.record_revision()
             sync_cache(self._controller._cache, self.kube.objects.values())
-            asyncio.run(self._controller.reconcile(fakes.KEY, changed=False))
+            asyncio.run(self._controller.reconcile(fakes.KEY, changed=changed))
 
     def record_revision(self) -> None:
         """Give a changed pod template the next revision, as the workload's controller does."""

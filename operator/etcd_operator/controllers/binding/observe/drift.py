@@ -6,7 +6,7 @@ from etcd_operator.controllers.binding.plan.steps import BindingPlan
 from etcd_operator.controllers.binding.state.observation import Observation, RecentDrift
 
 #: If an external edit points an API server to another etcd, and it used the desired etcd this recently, the edit is
-#: undone without a data comparison. This time covers the steady poll interval for up to 2,000 bindings.
+#: undone without a data comparison. This time covers the steady poll interval for up to 1,200 bindings.
 RECENTLY_BOUND_SECONDS = 120.0
 #: After this many drift corrections within the window, the operator reports a conflict instead of correcting again.
 MAX_DRIFT_CORRECTIONS, DRIFT_WINDOW_SECONDS = 3, 600.0
@@ -40,6 +40,10 @@ class DriftHistory:
         if executed.is_configured and observed.workload is not None:
             self._bound_location = _data_location(observed)
             self._bound_at = now
+
+    def record_unchanged(self, now: float) -> None:
+        """Record that the workload has had no watch event since it was last found to be configured."""
+        self._bound_at = now
 
 
 def _data_location(observed: Observation) -> tuple[str | None, ...]:

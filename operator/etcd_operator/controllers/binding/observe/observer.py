@@ -14,6 +14,7 @@ from etcd_operator.clients.kube.cache import ListedBindings, Reader
 from etcd_operator.clients.kube.errors import Forbidden, NotFound, TooLarge
 from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import (
+    BY_KIND,
     CONFIGMAPS,
     DEPLOYMENTS,
     ENDPOINTSLICES,
@@ -38,7 +39,7 @@ from etcd_operator.core.etcd.model import Comparison, TLSIdentity
 from etcd_operator.core.kube.names import Manifest, allows_bindings_from, binding_namespaces
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
 from etcd_operator.core.problem import Problem
-from etcd_operator.runtime.controller import Context
+from etcd_operator.runtime.controller import Context, Key
 
 #: Selects the host cluster's API server Service (k8s.io/kubernetes, pkg/controlplane/controller/kubernetesservice).
 _HOST_SERVICE_LABELS = {"kubernetes.io/service-name": "kubernetes"}
@@ -204,14 +205,12 @@ class Observer:
         return tuple(competing)
 
     async def _read_workload(self, binding: ApiServerBinding) -> tuple[Workload | None, tuple[Pod, ...]]:
-        namespace, target = binding.metadata.namespace, binding.spec.target
-        resource = DEPLOYMENTS if target.deployment else STATEFULSETS
-        reference = target.deployment or target.stateful_set
-        workload = await self._context.kube.get(resource, namespace, reference.name) if reference else None
-        if workload is None:
+        key = workload_key(binding)
+        workload = await self._context.kube.get(BY_KIND[key.kind], key.namespace, key.name) if key else None
+        if key is None or workload is None:
             return None, ()
         selector = selector_query(workload["spec"]["selector"])
-        pods = await self._context.kube.list(PODS, namespace, selector=selector, fields=UNFINISHED_PODS)
+        pods = await self._context.kube.list(PODS, key.namespace, selector=selector, fields=UNFINISHED_PODS)
         return Workload(workload), tuple(map(Pod, pods))
 
     async def _list_related_bindings(
@@ -243,6 +242,14 @@ class Observer:
             for endpoint in endpoint_slice.get("endpoints") or ()
             for address in endpoint.get("addresses") or ()
         )
+
+
+def workload_key(binding: ApiServerBinding) -> Key | None:
+    """Return the Deployment or StatefulSet that the binding configures, or None for a kubeadm cluster."""
+    target = binding.spec.target
+    resource = DEPLOYMENTS if target.deployment else STATEFULSETS
+    reference = target.deployment or target.stateful_set
+    return Key(resource.kind, binding.metadata.namespace, reference.name) if reference else None
 
 
 async def _with_record(reader: Reader, observed: Observation) -> Observation:

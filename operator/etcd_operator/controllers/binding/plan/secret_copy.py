@@ -10,13 +10,11 @@ from etcd_operator.controllers.binding.state.client_config import EtcdClientConf
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.compare import is_satisfied
-from etcd_operator.core.kube.names import GROUP, MANAGED_BY_LABEL, MANAGER, Manifest
+from etcd_operator.core.kube.names import COPY_BINDING_ANNOTATION, GROUP, MANAGED_BY_LABEL, MANAGER, Manifest
 from etcd_operator.core.kube.secrets import with_secret_type
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Apply
 
-#: Annotation on a client Secret copy: the name of its binding.
-COPY_BINDING_ANNOTATION = f"{GROUP}/binding"
 #: Annotation on a client Secret copy: the source EtcdCluster as namespace/name.
 COPY_SOURCE_ANNOTATION = f"{GROUP}/copied-from"
 

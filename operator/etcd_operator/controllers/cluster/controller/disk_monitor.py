@@ -21,6 +21,8 @@ from etcd_operator.core.kube.names import METRICS_PORT
 
 #: The shortest interval between two samples, and the fewest client writes in it.
 SAMPLE_INTERVAL, MIN_REVISIONS = timedelta(seconds=8), 3
+#: The shortest interval while all members respond and no disk seems slow. A slow leader must move within a minute.
+HEALTHY_SAMPLE_INTERVAL = timedelta(seconds=16)
 
 
 class DiskMonitor:
@@ -44,7 +46,8 @@ class DiskMonitor:
             self._revision = revision
         is_silent = any(_has_timed_out(answer) for answer in answers.values())
         has_writes = abs(revision - self._revision) >= MIN_REVISIONS  # A restore can lower the revision.
-        if not (has_writes or is_silent) or (self._sampled_at and abs(now - self._sampled_at) < SAMPLE_INTERVAL):
+        interval = SAMPLE_INTERVAL if is_silent or self._may_have_slow_disk else HEALTHY_SAMPLE_INTERVAL
+        if not (has_writes or is_silent) or (self._sampled_at and abs(now - self._sampled_at) < interval):
             return False
         self._sampled_at = now
         self._revision = revision
@@ -54,6 +57,10 @@ class DiskMonitor:
         for sample in samples:
             if disk := self._disks.get(sample.member_id):
                 self._disks[sample.member_id] = disk.after_sample(sample, now)
+        return self._may_have_slow_disk
+
+    @property
+    def _may_have_slow_disk(self) -> bool:
         return any(disk.is_slow or disk.was_last_interval_slow for disk in self._disks.values())
 
     def add_to(self, observed: Observation) -> Observation:

@@ -29,6 +29,7 @@ from etcd_operator.controllers.cluster.controller.health_check import HealthChec
 from etcd_operator.controllers.cluster.controller.missing_pods import MissingPods
 from etcd_operator.controllers.cluster.controller.polling import (
     MAX_CLUSTERS_WITH_COMPLETE_CHECKS,
+    MAX_CLUSTERS_WITH_OPEN_CONNECTIONS,
     PollSchedule,
     is_impaired,
     is_progress,
@@ -183,7 +184,10 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         ):
             return await super().poll(memory)
         all_members = len(self._memories) <= MAX_CLUSTERS_WITH_COMPLETE_CHECKS
-        responses = await self._observer.probe_members(pending.health_check.next_endpoints(all_members=all_members))
+        responses = await self._observer.probe_members(
+            pending.health_check.next_endpoints(all_members=all_members),
+            keep_open=len(self._memories) <= MAX_CLUSTERS_WITH_OPEN_CONNECTIONS,
+        )
         has_slow_disk = await self._sample_disks(memory, pending.health_check.endpoints, responses.answers)
         if not pending.health_check.has_changed(responses.answers) and not has_slow_disk:
             return self._next_poll(pending)

@@ -71,7 +71,12 @@ class MemberObserver:
         return await self.probe(self.endpoints(inventory), starting=starting, leaving=_removed_members(inventory))
 
     async def probe(
-        self, endpoints: Mapping[str, Endpoint], *, starting: Collection[str] = (), leaving: Collection[str] = ()
+        self,
+        endpoints: Mapping[str, Endpoint],
+        *,
+        starting: Collection[str] = (),
+        leaving: Collection[str] = (),
+        keep_open: bool = False,
     ) -> Responses:
         """Query these members. See `probe_members` for the arguments."""
         answers = await self._prober.members(
@@ -79,6 +84,7 @@ class MemberObserver:
             endpoints,
             starting=starting,
             leaving=leaving,
+            keep_open=keep_open,
             timeout=MEMBER_REQUEST_TIMEOUT_SECONDS,
             election=ELECTION_GRACE_SECONDS,
             budget=MEMBER_QUERY_BUDGET_SECONDS,

@@ -66,9 +66,9 @@ class Observer:
         """Return the client endpoints of the running members, by name."""
         return self._members.endpoints(inventory)
 
-    async def probe_members(self, endpoints: Mapping[str, Endpoint]) -> Responses:
+    async def probe_members(self, endpoints: Mapping[str, Endpoint], *, keep_open: bool) -> Responses:
         """Query these members without reading any object."""
-        return await self._members.probe(endpoints)
+        return await self._members.probe(endpoints, keep_open=keep_open)
 
     async def query_again(self, inventory: Inventory, observed: Observation) -> Observation:
         """Replace everything in the observation that comes from the members' responses. This reads no object."""
