@@ -168,6 +168,8 @@ class Process:
     published: bool = False
     #: Whether it has had a leader since it started. Until then, it accepts connections but answers no client.
     has_had_leader: bool = False
+    #: For how many more steps a learner that has joined by snapshot answers no client, although it follows the leader.
+    silent_steps: int = 0
     #: Whether it listens only on the loopback interface, for quorum recovery.
     loopback_only: bool = False
     frozen: bool = False
@@ -198,6 +200,8 @@ class Etcd:
         self.kill_at_first_write = False
         #: How many more membership requests to reject, as etcd does for 5 s after voters connect.
         self.changes_to_reject = 0
+        #: The `Process.silent_steps` of new members.
+        self.join_steps = 2
         #: The members that were defragmented, in order, and those on which that outlasts the request.
         self.defragmented: list[str] = []
         self.slow_disks: set[str] = set()
@@ -275,6 +279,7 @@ class Etcd:
             snapshot_count=file.get("snapshot-count", Process.snapshot_count),
             loopback_only="127.0.0.1" in file.get("listen-peer-urls", ""),
             lacks_addresses=self.is_dns_down,
+            silent_steps=self.join_steps if data.joined and not data.log else 0,
         )
         self.on_start(self.processes[pod])
 
@@ -393,7 +398,8 @@ class Etcd:
             if leader := self.leaders.get(cluster):
                 self.replicate(leader)
                 for member in self.followers(leader):
-                    member.has_had_leader = True
+                    member.has_had_leader = not member.silent_steps
+                    member.silent_steps = max(member.silent_steps - 1, 0)
                     self._publish(leader, member)
                     member.data.storage = member.data.applied.version
                 self._agree_on_version(leader)
@@ -615,6 +621,7 @@ class Etcd:
             has_leader=self.leader_of(process) is not None,
             log_syncs=process.fsyncs,
             database_commits=Timings(),
+            applied_index=process.data.commit,
             is_receiving_snapshot=process.loading == "snapshot",
         )
 

@@ -48,6 +48,7 @@ def parse_metrics(text: bytes) -> MemberMetrics:
         has_leader=_number(b"etcd_server_has_leader", text) > 0,
         log_syncs=_timings(b"etcd_disk_wal_fsync_duration_seconds", text),
         database_commits=_timings(b"etcd_disk_backend_commit_duration_seconds", text),
+        applied_index=int(_number(b"etcd_server_proposals_applied_total", text)),
         is_receiving_snapshot=_RECEIVING_SNAPSHOT.search(text) is not None,
         is_applying_snapshot=b"\netcd_server_snapshot_apply_in_progress_total 1\n" in text,
         network_received_bytes=int(float(received[1])) if received else None,

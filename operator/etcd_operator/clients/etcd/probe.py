@@ -79,7 +79,7 @@ async def probe_members(
     )
     probes = dict(zip(endpoints, answers, strict=True))
     confirmed = [name for name, probe in probes.items() if probe.linearizable]
-    if confirmed and any(_has_timed_out(probe) for name, probe in probes.items() if name not in transitioning):
+    if confirmed and any(_has_timed_out(probe) for name, probe in probes.items() if name not in leaving):
         await _append_log_entry(client, endpoints[confirmed[0]])
     if keep_open:
         client.keep_open(endpoints.values())

@@ -254,6 +254,7 @@ class MemberMetrics:
     has_leader: bool
     log_syncs: Timings
     database_commits: Timings
+    applied_index: int = 0
     is_receiving_snapshot: bool = False
     is_applying_snapshot: bool = False
     #: All bytes that the pod has received. None for etcd builds that do not report them.

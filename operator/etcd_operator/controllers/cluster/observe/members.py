@@ -17,7 +17,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.records.members import read_member_records
 from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import ROOT_USER, AlarmKind, Endpoint, Handshake, KeyHash, MemberProbe, bracket_ipv6
-from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, PEER_PORT
+from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, PEER_PORT
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.runtime.controller import Context
 
@@ -29,6 +29,9 @@ MEMBER_REQUEST_TIMEOUT_SECONDS, MEMBER_QUERY_BUDGET_SECONDS = 1.5, 3.5
 ELECTION_GRACE_SECONDS = 2.2
 #: How long DNS may take to publish the address of a new pod.
 DNS_PUBLICATION_DELAY = timedelta(seconds=10)
+#: A new member serves clients once it has applied the entry that publishes its name. If that entry arrives inside a
+#: snapshot, the member waits out a timeout of 7 seconds (publishV3 in server/etcdserver/server.go).
+LEARNER_SILENCE = timedelta(seconds=15)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +71,7 @@ class MemberObserver:
         if recent is not None:
             return recent
         starting = {name for name, pod in inventory.objects.pods.items() if not pod.container("etcd").started}
+        starting |= _new_learners(inventory, self._clock.now())
         return await self.probe(self.endpoints(inventory), starting=starting, leaving=_removed_members(inventory))
 
     async def probe(
@@ -90,6 +94,15 @@ class MemberObserver:
             budget=MEMBER_QUERY_BUDGET_SECONDS,
         )
         return Responses(answers, self._clock.monotonic())
+
+    async def read_learner_indexes(self, inventory: Inventory, answers: Mapping[str, MemberProbe]) -> dict[int, int]:
+        """Return the applied indexes of the new learners that have not responded, by member ID."""
+        silent = (
+            name for name in _new_learners(inventory, self._clock.now()) if name in answers and not answers[name].status
+        )
+        addresses = {name: _address(inventory.objects.pods[name].ip, METRICS_PORT) for name in silent}
+        samples = await self._prober.metrics(addresses) if addresses else {}
+        return {sample.member_id: sample.applied_index for sample in samples.values()}
 
     async def is_dns_failing(self, inventory: Inventory, now: datetime) -> bool:
         """Whether the members' domain does not resolve. Only a member that should be ready by now causes a lookup."""
@@ -151,6 +164,19 @@ class MemberObserver:
         """Cancel and drop the cluster's hash comparison."""
         if cached := self._comparisons.pop((namespace, name), None):
             cached[1].cancel()
+
+
+def _new_learners(inventory: Inventory, now: datetime) -> set[str]:
+    """Return the learners that have just started, and have not responded yet."""
+    names = set()
+    for member in inventory.cluster.status.members:
+        pod = inventory.objects.pods.get(member.name)
+        if pod is None or member.role != "Learner" or member.healthy:
+            continue
+        running = pod.container("etcd").running
+        if running and running.started_at and abs(now - running.started_at) < LEARNER_SILENCE:
+            names.add(member.name)
+    return names
 
 
 def _removed_members(inventory: Inventory) -> set[str]:

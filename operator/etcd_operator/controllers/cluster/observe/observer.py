@@ -114,6 +114,7 @@ class Observer:
             objects=inventory.objects,
             answers=responses.answers,
             answered_at=responses.answered_at,
+            learner_indexes=await self._members.read_learner_indexes(inventory, responses.answers),
             is_dns_failing=is_dns_failing,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,

@@ -91,6 +91,8 @@ class AppliedCluster:
     #: The applied index at which every member has a snapshot that covers those entries, or 0 if unknown.
     log_index: int = 0
     member_records: Mapping[str, MemberRecord] = field(default_factory=dict)
+    #: The member that gets its pod before it is added, or "". Without a configuration file, its etcd exits at once.
+    next_member: str = ""
     cluster_id: str = ""
     recorded_at: str = ""
     hibernation: Hibernation | None = None
@@ -225,7 +227,8 @@ class AppliedCluster:
         """The StatefulSet's replicas. They cover the highest ordinal, even while a lower member is being replaced."""
         if self.stopped_for_restore or self.is_recovering or self.is_shut_down:
             return 0
-        return max((self.names.ordinal(member) or 0 for member in self.members), default=-1) + 1
+        count = max((self.names.ordinal(member) or 0 for member in self.members), default=-1) + 1
+        return count + 1 if self.names.ordinal(self.next_member) == count else count
 
     def member_record(self, member: str) -> MemberRecord:
         return self.member_records.get(member, MemberRecord(directory_id=self.bootstrap_id))

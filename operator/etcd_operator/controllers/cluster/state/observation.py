@@ -360,6 +360,8 @@ class Observation:
     pods_missing_since: datetime | None = None
     #: The members whose pod has not been created from a new template in time. See `operations.rollout.revert`.
     overdue_pods: frozenset[str] = frozenset()
+    #: The applied Raft index of each new learner that serves only its metrics so far, by member ID.
+    learner_indexes: Mapping[int, int] = field(default_factory=dict)
     #: During a CA rotation, the result of a handshake with each member, using a certificate from the newest CA.
     handshakes: Mapping[tuple[Side, str], Handshake] = field(default_factory=dict)
     #: During a client CA rotation, the bindings whose API servers do not all trust the current CAs.

@@ -30,6 +30,7 @@ from etcd_operator.controllers.cluster.state.applied.volume_sizes import may_be_
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor, minor_number
 from etcd_operator.core.kube import names as n
@@ -219,7 +220,7 @@ def add_missing_members(state: ClusterState) -> Plan | None:
     sequence, and 14 to 23 s together. A joining member waits until the names of all listed members resolve, which
     requires their pods. It then asks each peer for its version. A peer that is itself still waiting delays the joining
     member by 7 s, twice on 3.7 (ReqTimeout; getMembersVersions and getDowngradeEnabledFromRemotePeers in
-    server/etcdserver/cluster_util.go).
+    server/etcdserver/cluster_util.go). The previous learner need not serve clients yet, so the joins overlap.
 
     The rule waits while too few voters are healthy for etcd to accept a new member, or while any member may have a
     stale member list.
@@ -312,9 +313,17 @@ def _has_current_list(state: ClusterState, member: MemberState) -> bool:
     if member.pod is None or not is_running(member.pod):
         return True
     if member.role == "Learner":
-        return state.membership.is_caught_up(member)
+        return state.membership.is_caught_up(member) or _has_applied_log(state, member)
     own_list = member.answer.members if member.answer else None
     return own_list is not None and {entry.id for entry in own_list.members} == state.membership.listed_ids
+
+
+def _has_applied_log(state: ClusterState, learner: MemberState) -> bool:
+    """Whether the learner's metrics show that it has applied all that the leader had committed just before."""
+    leader = state.membership.leader
+    if leader is None or leader.report is None or learner.list_entry is None:
+        return False
+    return state.observed.learner_indexes.get(learner.list_entry.id, 0) >= leader.report.raft_index
 
 
 def restart_precedes_scale_up(state: ClusterState) -> bool:
@@ -366,9 +375,18 @@ def _is_pod_stale(state: ClusterState, member: MemberState, pod: Pod) -> bool:
         return True
     if not state.membership.confirmed:
         return False  # Without a quorum, joining fails with any configuration.
+    if _lacks_configuration_file(pod):
+        return True  # The pod has started before its member was added, to provision its volume.
     stale = member.cannot_start and member.has_problem(*STALE_CONFIG_REASONS)
     timeout = UNREACHABLE_PEERS_TIMEOUT if member.has_problem(Reason.PEERS_UNREACHABLE) else STALE_CONFIG_TIMEOUT
     return stale and pod.age(state.observed.at) > timeout
+
+
+def _lacks_configuration_file(pod: Pod) -> bool:
+    last_exit = pod.container("etcd").last_exit
+    if last_exit is None or is_running(pod):
+        return False
+    return diagnose_exit(last_exit.message, last_exit.exit_code).kind is FailureKind.CONFIG_MISSING
 
 
 def promote_learners(state: ClusterState) -> Plan | None:

@@ -66,7 +66,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     volume_records,
 )
 from etcd_operator.controllers.cluster.state.records.members import compute_member_records
-from etcd_operator.core.kube.names import RESTART, TEMPLATE_HASH, Manifest
+from etcd_operator.core.kube.names import CLUSTER_ID, RESTART, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
 
@@ -135,8 +135,23 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
     base = _with_later_source(observed, base)
     member_records = compute_member_records(observed, base, records)
     applied = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
+    applied = replace(applied, next_member=_find_member_to_provision(observed, applied))
     applied = _with_rollout_target(observed, with_downgraded_log_version(observed, applied))
     return replace(applied, stateful_set_hash=_stateful_set_hash(observed, applied))
+
+
+def _find_member_to_provision(observed: Observation, applied: AppliedCluster) -> str:
+    """Return the second member of a pair if the first has been added and the second needs a new volume, or "".
+
+    Most storage classes provision a volume only for a pod, and only the member's own pod is scheduled like it.
+    """
+    count = len(applied.members)
+    *added, following = observed.names.members(count + 1)
+    if applied.in_memory or count % 2 or count > observed.cluster.spec.members or tuple(added) != applied.members:
+        return ""
+    claim = observed.claim_of(following)
+    is_used = claim is not None and (claim.is_terminating or CLUSTER_ID in claim.annotations)
+    return "" if is_used else following
 
 
 def _with_empty_start(applied: AppliedCluster, entry: str) -> AppliedCluster:

@@ -1,0 +1,59 @@
+"""The two members of a scale-up get their volumes together, and their joins overlap."""
+
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from model.scenarios.builders import spec
+from model.simulator.world import World
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    """A cluster that is about to grow from three members to five."""
+    created = World()
+    created.apply(spec(3, storage={"deletionPolicy": "Delete"}))
+    created.settle()
+    created.etcd.join_steps = 1000
+    created.apply(spec(5, storage={"deletionPolicy": "Delete"}))
+    yield created
+    created.close()
+
+
+def reaches(world: World, condition: Callable[[], bool]) -> bool:
+    for _ in range(20):
+        for _ in range(4):
+            world.reconcile()
+        world.tick()
+        if condition():
+            return True
+    return False
+
+
+def count_members(world: World) -> int:
+    (leader,) = world.etcd.leaders.values()
+    return len(leader.data.membership.members)
+
+
+def count_claims(world: World) -> int:
+    return len(list(world.store.all("PersistentVolumeClaim")))
+
+
+def test_second_learner_starts_before_the_first_serves_clients(world: World) -> None:
+    assert reaches(world, lambda: count_claims(world) == 5)
+    assert count_members(world) == 4
+    assert reaches(world, lambda: "a-4" in world.etcd.processes)
+    assert world.etcd.processes["a-3"].silent_steps
+
+
+def test_second_learner_waits_while_the_first_may_serve_an_old_member_list(world: World) -> None:
+    world.etcd.on_start = lambda process: setattr(process, "lagging", True)
+    assert not reaches(world, lambda: count_members(world) == 5)
+    assert "a-3" in world.etcd.processes
+
+
+def test_withdrawn_scale_up_leaves_no_volume(world: World) -> None:
+    assert reaches(world, lambda: count_claims(world) == 5)
+    world.apply(spec(3, storage={"deletionPolicy": "Delete"}))
+    world.settle()
+    assert (count_members(world), count_claims(world)) == (3, 3)
