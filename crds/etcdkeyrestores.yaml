@@ -77,6 +77,9 @@ spec:
                 - fieldPath: .keys
                   message: may have only a prefix if mode is Replace
                   rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
+                - fieldPath: .timeout
+                  message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: has(self.timeout) == has(oldSelf.timeout)
               properties:
                 clusterRef:
                   description: EtcdCluster to write to. It keeps running. Immutable.
@@ -594,7 +597,10 @@ spec:
                   type: string
                   maxLength: 64
                 timeout:
-                  description: Time from the creation of this object within which the writing must start. Immutable.
+                  description: |-
+                    Time from the creation of this object within which the writing must start. Immutable.
+
+                    The default is 30 minutes, plus 2 minutes for each 240 MiB of the selected backup.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
@@ -603,7 +609,6 @@ spec:
                         duration(self) <= duration('24h')
                     - message: 'is immutable: delete this EtcdKeyRestore and create another'
                       rule: self == oldSelf
-                  default: 30m
             status:
               description: Observed state of the key restore.
               type: object

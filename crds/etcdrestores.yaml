@@ -36,6 +36,10 @@ spec:
           type: string
           jsonPath: .status.conditions[?(@.type=='Ready')].status
           description: Whether the outcome matches the spec
+        - name: Expires
+          type: string
+          jsonPath: .status.expiresAt
+          description: When the request fails unless the members have switched
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -69,6 +73,10 @@ spec:
               required:
                 - clusterRef
                 - from
+              x-kubernetes-validations:
+                - fieldPath: .timeout
+                  message: 'is immutable: delete this EtcdRestore and create another'
+                  rule: has(self.timeout) == has(oldSelf.timeout)
               properties:
                 clusterRef:
                   description: |-
@@ -527,7 +535,7 @@ spec:
                   description: |-
                     How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
-                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download, so raise it for a large database. It does not apply to the restore of an EtcdMigration.
+                    If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download. The default is 30 minutes, plus 2 minutes for each 240 MiB in status.size. It does not apply to the restore of an EtcdMigration.
                   type: string
                   maxLength: 32
                   x-kubernetes-validations:
@@ -536,7 +544,6 @@ spec:
                         duration(self) <= duration('24h')
                     - message: 'is immutable: delete this EtcdRestore and create another'
                       rule: self == oldSelf
-                  default: 30m
             status:
               description: Observed state of the restore.
               type: object

@@ -7369,8 +7369,10 @@ spec:
                 - message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: self == oldSelf
               timeout:
-                default: 30m
-                description: Time from the creation of this object within which the writing must start. Immutable.
+                description: 'Time from the creation of this object within which the writing must start. Immutable.
+
+
+                  The default is 30 minutes, plus 2 minutes for each 240 MiB of the selected backup.'
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -7391,6 +7393,9 @@ spec:
             - fieldPath: .keys
               message: may have only a prefix if mode is Replace
               rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
+            - fieldPath: .timeout
+              message: 'is immutable: delete this EtcdKeyRestore and create another'
+              rule: has(self.timeout) == has(oldSelf.timeout)
           status:
             description: Observed state of the key restore.
             properties:
@@ -8693,6 +8698,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
+    - description: When the request fails unless the members have switched
+      jsonPath: .status.expiresAt
+      name: Expires
+      type: string
     - description: Time since creation
       jsonPath: .metadata.creationTimestamp
       name: Age
@@ -9194,14 +9203,13 @@ spec:
                   for the keys in spec.decryption. If none of these exist, it is not encrypted.'
                 type: boolean
               timeout:
-                default: 30m
                 description: 'How long the request is valid, from the creation of this object or from setting rollback.
                   Immutable.
 
 
                   If the members have not switched to the requested data by then, the request fails and changes
-                  no data. The time includes the safety snapshot and the download, so raise it for a large database.
-                  It does not apply to the restore of an EtcdMigration.'
+                  no data. The time includes the safety snapshot and the download. The default is 30 minutes, plus
+                  2 minutes for each 240 MiB in status.size. It does not apply to the restore of an EtcdMigration.'
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -9214,6 +9222,10 @@ spec:
             - clusterRef
             - from
             type: object
+            x-kubernetes-validations:
+            - fieldPath: .timeout
+              message: 'is immutable: delete this EtcdRestore and create another'
+              rule: has(self.timeout) == has(oldSelf.timeout)
           status:
             description: Observed state of the restore.
             properties:

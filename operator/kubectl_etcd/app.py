@@ -320,7 +320,8 @@ def restore(
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
 
-    The restore expires unless the members switch to the backup within 30 minutes, or within a longer --timeout.
+    The restore expires unless the members switch to the backup in time: 30 minutes, plus about 9 for each GiB.
+    A --timeout above 30 minutes replaces that time.
     """
     from etcd_operator.api.units import Quantity
     from kubectl_etcd.commands.restore import restore_data, roll_back

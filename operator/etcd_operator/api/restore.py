@@ -46,6 +46,10 @@ RESTORE_NAME_RULE = Rule(
 class EtcdRestoreSpec(ApiModel):
     """Desired state of the restore."""
 
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule("has(self.timeout) == has(oldSelf.timeout)", _IMMUTABLE.message, field_path=".timeout"),
+    )
+
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
@@ -65,14 +69,12 @@ class EtcdRestoreSpec(ApiModel):
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
-    timeout: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_TIMEOUT), "1h"), _IMMUTABLE] = (
-        DEFAULT_RESTORE_TIMEOUT
-    )
+    timeout: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_TIMEOUT), "1h"), _IMMUTABLE] | None = None
     """How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
     If the members have not switched to the requested data by then, the request fails and changes no data. The time
-    includes the safety snapshot and the download, so raise it for a large database. It does not apply to the restore
-    of an EtcdMigration.
+    includes the safety snapshot and the download. The default is 30 minutes, plus 2 minutes for each 240 MiB in
+    status.size. It does not apply to the restore of an EtcdMigration.
     """
 
 
@@ -179,6 +181,7 @@ class EtcdRestore(CustomResource):
                 ".status.conditions[?(@.type=='Ready')].status",
                 "Whether the outcome matches the spec",
             ),
+            Column("Expires", "string", ".status.expiresAt", "When the request fails unless the members have switched"),
             AGE_COLUMN,
             MESSAGE_COLUMN,
         ),

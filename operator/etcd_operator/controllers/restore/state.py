@@ -12,8 +12,9 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
+from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.encryption import IdentitySecret
-from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS
+from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, timeout_of
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.conditions import find_condition
@@ -116,12 +117,18 @@ class Observation:
         return self.requested_cluster_id is None and not self.restore.is_for_migration
 
     @property
+    def timeout(self) -> Duration:
+        """How long the request is valid."""
+        selected = self.source if isinstance(self.source, RestoreSource) else None
+        return timeout_of(self.restore.spec.timeout, self.restore.status.source or selected)
+
+    @property
     def expires_at(self) -> datetime | None:
         """When the restore or rollback in the spec expires, on the API server's clock. None for a migration."""
         spec, metadata = self.restore.spec, self.restore.metadata
         if self.restore.is_for_migration:
             return None
-        timeout = spec.timeout.as_timedelta()
+        timeout = self.timeout.as_timedelta()
         if not spec.rollback:
             return (metadata.creation_timestamp or self.at) + timeout
         requested_at = field_set_at(metadata, "spec", "rollback", now=self.at)

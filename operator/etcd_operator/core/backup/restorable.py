@@ -3,18 +3,20 @@
 `spec.verify` does not matter here, because every restore verifies the whole backup before any member stops.
 """
 
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from etcd_operator.api.backup import EtcdBackup, EtcdBackupStatus
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS
 from etcd_operator.api.encryption import Decryption
-from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.restore import DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT, RestoreSource
+from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
 from etcd_operator.core.backup.restore_history import Acceptance, acceptances, latest_acceptances, split_history
 from etcd_operator.core.backup.succession import Contents
+from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
 from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
@@ -174,3 +176,16 @@ def _recommended_version(version: str) -> str:
         return DEFAULT_VERSION
     _, recommended = MIN_UPGRADE_VERSIONS[minor_number(version)]
     return recommended
+
+
+def timeout_of(requested: Duration | None, source: RestoreSource | None) -> Duration:
+    """Return `spec.timeout` of a restore, or its default for the selected data.
+
+    The data is transferred twice: for the safety snapshot or the preview, and for the restore itself. A restore selects
+    its data once, so its progress never extends the time.
+    """
+    if requested is not None:
+        return requested
+    size_bytes = max(source.snapshot_bytes or 0, 0) if source else 0
+    duration = DEFAULT_RESTORE_TIMEOUT.as_timedelta() + 2 * time_for_data(size_bytes)
+    return Duration(f"{min(duration, MAX_RESTORE_TIMEOUT.as_timedelta()) // timedelta(minutes=1)}m")

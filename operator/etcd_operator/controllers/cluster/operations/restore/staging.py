@@ -16,6 +16,7 @@ These states are the same for every source of data. `sources` has what differs b
 """
 
 from dataclasses import replace
+from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
 from etcd_operator.controllers.cluster.operations.common.revisions import highest_revision
@@ -46,8 +47,11 @@ from etcd_operator.controllers.cluster.operations.storage.retention import reser
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.pod import Purpose, task_of
-from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import sentences
+
+#: A staging pod that is created later gets minimal resources. A node or a ResourceQuota may have rejected the first.
+FIRST_ATTEMPT_PERIOD = timedelta(seconds=10)
 
 
 def stage_restore(state: ClusterState) -> Plan | None:
@@ -145,6 +149,7 @@ def _create_pods(
             node=node_of_volume(state, volume.member),
             image=state.observed.agent_image,
             marker=staging_pod_mark(restore, volume.claim),
+            is_first_attempt=state.observed.at - parse_timestamp(restore.since) < FIRST_ATTEMPT_PERIOD,
         )
         for volume in volumes
         if volume.claim and state.applied.names.staging_pod(volume.member) not in pods

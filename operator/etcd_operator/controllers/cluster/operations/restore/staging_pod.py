@@ -11,6 +11,7 @@ log entry, to determine which member's data to use.
 from dataclasses import dataclass, replace
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.units import parse_quantity
 from etcd_operator.controllers.cluster.operations.common.volume_pod import (
     helper_metadata,
     log_reader,
@@ -43,6 +44,7 @@ RESTORE_CONTAINER = "restore"
 FINISH_CONTAINER = "finish"
 #: Listeners of the standalone etcd. Only the health port is reachable from outside the pod.
 _CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0.1:2380", 2381
+_MAX_REQUEST_MILLICORES = 500
 _FINAL_STAGES = (
     Stage(RESTORE_CONTAINER, "Building the data directory"),
     Stage(FINISH_CONTAINER, "Flushing the data to disk"),
@@ -63,12 +65,14 @@ class StagingTarget:
         node: The node name, or "" to let the scheduler choose.
         image: The agent image.
         marker: The annotation value that identifies the pod's task.
+        is_first_attempt: Whether the pod may ask for more resources than are sure to fit beside its member.
     """
 
     member: str
     node: str
     image: str
     marker: str
+    is_first_attempt: bool = False
 
 
 def is_replaying(pod: Pod) -> bool:
@@ -109,11 +113,22 @@ def build_staging_pod(
     fetch["command"].append(f"--quota-bytes={quota_bytes}")
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
-    if _has_revision(fetch):
+    # The limit includes the page cache, so a low one makes the download wait for the disk.
+    if _has_revision(fetch) or target.is_first_attempt:
         fetch["resources"]["limits"]["memory"] = replay_memory_limit(applied.spec)
     etcdutl, finish = _restore_containers(applied, restore, target.member, target.image)
     etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum, if there is one.
+    # The kubelet rejects a pod that does not fit, which leads to another attempt. The scheduler would let it wait.
+    if target.is_first_attempt and target.node and (request := _cpu_request(applied.spec)):
+        for container in (fetch, etcdutl):
+            container["resources"]["requests"]["cpu"] = request
     return _pod(applied, target, [fetch, etcdutl, finish], access)
+
+
+def _cpu_request(spec: EtcdClusterSpec) -> str | None:
+    """Return a request that gives staging at most its member's share of a busy node, or None if that has none."""
+    cores = parse_quantity(spec.resources.get("requests", {}).get("cpu"))
+    return f"{min(int(cores * 1000), _MAX_REQUEST_MILLICORES)}m" if cores else None
 
 
 def rollback_log_pod(applied: AppliedCluster, source: str, target: StagingTarget) -> Manifest:
