@@ -105,6 +105,7 @@ class ApiModel(BaseModel):
         validate_by_name=True,
         validate_by_alias=True,
         use_attribute_docstrings=True,
+        defer_build=True,  # The plugin and the agents use few of the models.
     )
 
     #: CEL rules that span more than one field of this model.

@@ -4,8 +4,10 @@ Only the EtcdCluster must be readable. Other failed reads are recorded in `Overv
 """
 
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import TypeVar
 
 from etcd_operator.api.backup import EtcdBackup
@@ -13,6 +15,8 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.apiserver.overrides import clusters_of_binding
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Workload
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
@@ -28,14 +32,18 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
     with ThreadPoolExecutor() as pool:
         pods = pool.submit(objects.member_pods, kubectl, name)
         zones = pool.submit(_zones, kubectl, cluster)
-        backups = pool.submit(objects.list_for, kubectl, EtcdBackup, name)
-        schedules = pool.submit(objects.list_for, kubectl, EtcdBackupSchedule, name)
-        migrations = pool.submit(objects.list_for, kubectl, EtcdMigration, name)
         operators = pool.submit(_operators, kubectl)
-        neighbors = pool.submit(objects.list_all, kubectl, EtcdCluster) if cluster.status.access_control else None
+        related = _Related(kubectl, cluster)
         namespaces = sorted({cluster.metadata.namespace, *cluster.spec.access.binding_namespaces})
-        reads = {namespace: pool.submit(_bindings, kubectl, cluster, namespace) for namespace in namespaces}
-    groups = [_optional(f"bindings in {namespace}", read.result, unreadable) for namespace, read in reads.items()]
+        reads = {namespace: pool.submit(related.read, ApiServerBinding, namespace) for namespace in namespaces}
+    # Pydantic builds a model when it is first used, which is not safe in several threads.
+    groups = [
+        _optional(f"bindings in {namespace}", partial(_parse_bindings, read, cluster), unreadable)
+        for namespace, read in reads.items()
+    ]
+    neighbors = None
+    if cluster.status.access_control:
+        neighbors = _optional("other clusters", lambda: objects.list_all(kubectl, EtcdCluster), unreadable)
     bindings = [binding for group in groups for binding in group or ()]
     return Overview(
         cluster=cluster,
@@ -43,12 +51,12 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         scope=kubectl.scope(cluster.metadata.namespace),
         pods=_optional("pods", pods.result, unreadable),
         zones=_optional("zones", zones.result, unreadable),
-        backups=_optional("backups", backups.result, unreadable),
-        schedules=_optional("schedules", schedules.result, unreadable),
-        migrations=_optional("migrations", migrations.result, unreadable),
+        backups=_optional("backups", lambda: related.list_for_cluster(EtcdBackup), unreadable),
+        schedules=_optional("schedules", lambda: related.list_for_cluster(EtcdBackupSchedule), unreadable),
+        migrations=_optional("migrations", lambda: related.list_for_cluster(EtcdMigration), unreadable),
         bindings=None if None in groups and not bindings else bindings,
         operators=_optional("operator health", operators.result, unreadable),
-        neighbors=_optional("other clusters", neighbors.result, unreadable) if neighbors else None,
+        neighbors=neighbors,
         unreadable=unreadable,
     )
 
@@ -89,6 +97,30 @@ def _operators(kubectl: Kubectl) -> list[Workload]:
     return [Workload(raw) for raw in kubectl.items("deployments.apps", objects.OPERATOR_SELECTOR, all_namespaces=True)]
 
 
-def _bindings(kubectl: Kubectl, cluster: EtcdCluster, namespace: str) -> list[ApiServerBinding]:
-    found = objects.binding_manifests(kubectl, namespace, (cluster.metadata.namespace, cluster.metadata.name))
-    return [objects.parse(ApiServerBinding, raw) for raw in found]
+def _parse_bindings(read: Future[list[Manifest]], cluster: EtcdCluster) -> list[ApiServerBinding]:
+    location = (cluster.metadata.namespace, cluster.metadata.name)
+    return [objects.parse(ApiServerBinding, raw) for raw in read.result() if location in clusters_of_binding(raw)]
+
+
+class _Related:
+    """Lists the custom resources that refer to a cluster, with one kubectl process for those in its namespace.
+
+    That process fails if any kind is unreadable. Each kind is then read separately, and raises its own `CommandError`.
+    """
+
+    def __init__(self, kubectl: Kubectl, cluster: EtcdCluster) -> None:
+        self._kubectl = kubectl
+        self._cluster = cluster.metadata
+        self._batch: list[Manifest] | None = None
+        kinds = (EtcdBackup, EtcdBackupSchedule, EtcdMigration, ApiServerBinding)
+        with suppress(KubectlError):
+            self._batch = kubectl.items(",".join(objects.resource_name(kind) for kind in kinds))
+
+    def list_for_cluster(self, kind: type[objects.R]) -> list[objects.R]:
+        found = self.read(kind, self._cluster.namespace)
+        return [objects.parse(kind, raw) for raw in found if raw["spec"]["clusterRef"]["name"] == self._cluster.name]
+
+    def read(self, kind: type[objects.R], namespace: str) -> list[Manifest]:
+        if self._batch is None or namespace != self._cluster.namespace:
+            return self._kubectl.items(objects.resource_name(kind), f"--namespace={namespace}")
+        return [raw for raw in self._batch if raw["kind"] == kind.info.kind]
