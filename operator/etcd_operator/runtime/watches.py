@@ -13,7 +13,7 @@ import contextlib
 import random
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from time import monotonic
 from typing import Any, cast
@@ -23,7 +23,7 @@ import kopf
 import structlog
 
 from etcd_operator.clients.http import read_body
-from etcd_operator.clients.kube.cache import Entry, WatchCache, is_watched, version_of
+from etcd_operator.clients.kube.cache import Entry, Location, WatchCache, is_watched, version_of
 from etcd_operator.clients.kube.client import RequestObserver
 from etcd_operator.clients.kube.connection import Connection, CredentialsError
 from etcd_operator.clients.kube.decoding import check_event, check_page
@@ -252,16 +252,27 @@ class Watcher:
     def _handler(self, resource: Resource) -> Callable[..., Any]:
         async def handle(event: Any, **_: Any) -> None:
             raw = event["object"]
-            metadata = raw["metadata"]
+            keys = list(event_keys(resource, raw))
             if event["type"] == "DELETED" or not is_watched(resource, raw):
-                self._notify(self._cache.delete, resource, (metadata["namespace"], metadata["name"]), version_of(raw))
+                location = (raw["metadata"]["namespace"], raw["metadata"]["name"])
+                self._notify(self._forget, resource, location, version_of(raw))
             else:
                 self._notify(self._cache.put, resource, Entry.of(resource, raw))
-            for key in event_keys(resource, raw):
-                if self._watches_namespace(key.namespace):
-                    self._notify(self._on_change, key)
+            self._notify(self._report_changes, keys)
 
         return handle
+
+    def _forget(self, resource: Resource, location: Location, version: int) -> None:
+        """Drop an object from the cache, and tell its former owner. The event may no longer have the labels."""
+        namespace, name = location
+        cached = self._cache.entries(resource, namespace, name=name)
+        self._cache.delete(resource, location, version)
+        self._report_changes(key for entry in cached if entry.content for key in event_keys(resource, entry.parse()))
+
+    def _report_changes(self, keys: Iterable[Key]) -> None:
+        for key in keys:
+            if self._watches_namespace(key.namespace):
+                self._on_change(key)
 
     def _watches_namespace(self, namespace: str) -> bool:
         """Return whether the operator watches `namespace`, which can come from a label that anyone can set."""

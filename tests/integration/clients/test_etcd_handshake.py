@@ -10,6 +10,7 @@ import pytest
 
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.handshake import probe_tls
+from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.controllers.cluster.observe.identity import IdentityCache
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import TLSIdentity
@@ -134,3 +135,16 @@ async def test_handshake_during_a_certificate_update_needs_an_unchanged_key(tmp_
         await connect_during_update(key_file.read_bytes())
         with pytest.raises(EtcdError, match="the TLS handshake failed"):
             await connect_during_update(None)
+
+
+async def test_only_health_checks_reuse_a_kept_connection(one: LocalEtcd) -> None:
+    async with EtcdClient(idle=0.2) as client:
+
+        async def responds(*, keep_open: bool) -> bool:
+            return (await probe_members(client, {"m0": one.endpoint("m0")}, keep_open=keep_open))["m0"].linearizable
+
+        assert await responds(keep_open=True)
+        one.write_certificate("server", generate_ca("other", now=datetime.now(UTC), lifetime=timedelta(days=1)))
+        await asyncio.sleep(0.5)
+        assert await responds(keep_open=True)
+        assert not await responds(keep_open=False)

@@ -14,10 +14,11 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.decoding import OBJECT_BUDGET
 from etcd_operator.clients.kube.errors import TooLarge
-from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS
+from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, ETCDCLUSTERS, STATEFULSETS, Resource
 from etcd_operator.core.budget import MIB, Budget
 from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
 from etcd_operator.runtime import watches
+from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.watches import Watcher
 from integration.api_server import ApiServer
 from integration.faulty_proxy import FaultyProxy
@@ -35,6 +36,7 @@ class Client:
 
     def __init__(self, connection: Connection, namespace: str) -> None:
         self.requests: list[str] = []
+        self.changes: list[Key] = []
         self.kube = CachingKube(connection, observer=lambda verb, code: self.requests.append(verb))
         self._namespace = namespace
 
@@ -59,7 +61,9 @@ async def proxy(api_server: ApiServer, tmp_path: Path, monkeypatch: pytest.Monke
 @asynccontextmanager
 async def watching(namespace: str, *kinds: str) -> AsyncIterator[Client]:
     client = Client(await Connection.open(), namespace)
-    watcher = Watcher(kinds, (namespace,), cache=client.kube.cache, on_change=lambda key: None, on_list=lambda: None)
+    watcher = Watcher(
+        kinds, (namespace,), cache=client.kube.cache, on_change=client.changes.append, on_list=lambda: None
+    )
     task = asyncio.create_task(watcher.run())
     try:
         await client.kube.cache.wait_for_lists(30)
@@ -81,6 +85,32 @@ async def test_cache_follows_changes_without_requests(proxy: FaultyProxy, kube: 
         await kube.patch(CONFIGMAPS, namespace, "unlabeled", {"metadata": {"labels": None}})
         await client.wait_for({"changed": "2", "new": "1"})
         assert client.requests == []
+
+
+@pytest.mark.parametrize("resource", [DEPLOYMENTS, STATEFULSETS])
+async def test_workloads_of_users_are_reported_but_not_stored(
+    proxy: FaultyProxy, kube: Kube, namespace: str, resource: Resource
+) -> None:
+    async def apply(name: str, labels: dict[str, str]) -> None:
+        template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+        spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+        metadata = {"name": name, "namespace": namespace, "labels": labels}
+        await kube.apply({"apiVersion": "apps/v1", "kind": resource.kind, "metadata": metadata, "spec": spec})
+
+    await apply("listed", {})
+    for name in ("own", "unlabeled"):
+        await apply(name, object_labels(name))
+    async with watching(namespace) as client:
+        await apply("unlabeled", {})
+        await apply("new", {})
+
+        async def is_reported() -> bool:
+            return {Key(resource.kind, namespace, "new"), Key("EtcdCluster", namespace, "unlabeled")} <= {
+                *client.changes
+            }
+
+        await until(is_reported)
+        assert await client.kube.cache.names(resource, namespace) == [(namespace, "own")]
 
 
 async def test_broken_watch_is_bypassed_and_its_missed_deletion_is_found(

@@ -13,10 +13,12 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.core.backoff import Backoff
+from etcd_operator.core.kube.names import Manifest, object_labels
 from etcd_operator.runtime import resync
-from etcd_operator.runtime.controller import Key
+from etcd_operator.runtime.controller import Key, Result
 from etcd_operator.runtime.dispatcher import Dispatcher
 from etcd_operator.runtime.resync import Resync
+from support.fakes.cache import sync_cache
 
 NAMESPACES = ("closed", "open")
 
@@ -83,3 +85,39 @@ async def test_requested_resync_does_not_wait_for_failing_list(
         await asyncio.wait_for(queue.added.get(), 5)
         resyncer.request()
         assert await asyncio.wait_for(queue.added.get(), 5) == Key("EtcdCluster", "open", "a")
+
+
+class RecordingController:
+    """Records the namespaces of the reconciled clusters in order."""
+
+    kind = "EtcdCluster"
+
+    def __init__(self) -> None:
+        self.namespaces: asyncio.Queue[str] = asyncio.Queue()
+
+    def dependents(self, key: Key) -> Sequence[Key]:
+        return ()
+
+    async def reconcile(self, key: Key, *, changed: bool) -> Result:
+        self.namespaces.put_nowait(key.namespace)
+        return Result()
+
+
+@pytest.mark.parametrize(
+    "symptom",
+    [
+        {"kind": "EtcdCluster", "status": {"conditions": [{"type": "Degraded", "status": "True"}]}},
+        {"kind": "StatefulSet", "spec": {"replicas": 3}, "status": {"readyReplicas": 2}},
+    ],
+)
+async def test_unhealthy_cluster_is_reconciled_first(symptom: Manifest) -> None:
+    metadata = {"name": "a", "resourceVersion": "1", "labels": object_labels("a")}
+    clusters: list[Manifest] = [{"kind": "EtcdCluster", "metadata": {**metadata, "namespace": name}} for name in "abcz"]
+    cache, controller = WatchCache(cast(Kube, None)), RecordingController()
+    sync_cache(cache, [*clusters, clusters[-1] | symptom])
+    dispatcher = Dispatcher([controller], workers=1, timeout=5)
+    task = asyncio.create_task(Resync(cache, dispatcher, namespaces=(), interval=600).run())
+    first = await asyncio.wait_for(controller.namespaces.get(), 5)
+    task.cancel()
+    await dispatcher.stop(grace=1)
+    assert first == "z"
