@@ -28,7 +28,7 @@ pytestmark = pytest.mark.slow
 def test_in_place_restore_survives_operator_crash(shared: Etcd, s3: S3Server) -> None:
     source = location_of(shared, s3, back_up_greeting(shared, s3))
     before, client_view = shared.status()["clusterID"], client_settings(shared)
-    send_request(shared, "one", **source)
+    send_request(shared, "one", location=source)
     wait_restore(shared, "Stopping")
     kill_operator(shared.cluster)
     result = wait_restore(shared, "Completed")

@@ -118,9 +118,8 @@ class Observation:
 
     @property
     def timeout(self) -> Duration:
-        """How long the request is valid."""
-        selected = self.source if isinstance(self.source, RestoreSource) else None
-        return timeout_of(self.restore.spec.timeout, self.restore.status.source or selected)
+        """How long the request is valid. Only a recorded source counts, so a late selection cannot revive it."""
+        return timeout_of(self.restore.spec.timeout, self.restore.status.source)
 
     @property
     def expires_at(self) -> datetime | None:

@@ -91,8 +91,8 @@ def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate], skippe
     if has_workloads or _may_include_owner(state, returning.values()):
         # Nothing but a restart removes a UID from the garbage collector's cache of absent owners.
         yield (
-            "Afterward, restart kube-controller-manager. Until then, it takes a returned owner for deleted, and "
-            "deletes a dependent that loses its other owners."
+            "Until you restart kube-controller-manager, it can delete live objects of a restored owner, including "
+            "claims and their data, if they lose their other owners."
         )
 
 

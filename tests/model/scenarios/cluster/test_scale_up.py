@@ -57,3 +57,12 @@ def test_withdrawn_scale_up_leaves_no_volume(world: World) -> None:
     world.apply(spec(3, storage={"deletionPolicy": "Delete"}))
     world.settle()
     assert (count_members(world), count_claims(world)) == (3, 3)
+
+
+def test_no_pod_mounts_a_foreign_claim_in_advance(world: World) -> None:
+    while count_members(world) == 3:
+        world.reconcile()
+    metadata = {"name": "data-a-4", "namespace": "ns", "labels": {"app": "other"}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    world.store.create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
+    assert not reaches(world, lambda: world.store.get("Pod", "a-4") is not None)

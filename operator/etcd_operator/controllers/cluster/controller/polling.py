@@ -39,8 +39,8 @@ _STEADY_PHASES = ("Ready", "Terminating", "Paused", "Hibernated", "Fenced")
 
 #: The intervals in steady state grow with the number of clusters, which bounds the total CPU time of each activity.
 MIN_EVALUATION_SECONDS, EVALUATION_SECONDS_PER_CLUSTER = 10.0, 1.2
-#: A ready cluster waits for nothing, so its interval grows faster until it reaches the second value.
-READY_SECONDS_PER_CLUSTER, READY_SECONDS = 3.0, 300.0
+#: If a cluster waits for nothing, its interval grows faster, until it reaches the second value.
+IDLE_SECONDS_PER_CLUSTER, IDLE_SECONDS = 3.0, 300.0
 MIN_HEALTH_CHECK_SECONDS, HEALTH_CHECK_SECONDS_PER_CLUSTER = 4.0, 0.1
 #: With more clusters, a health check queries one member at a time.
 MAX_CLUSTERS_WITH_COMPLETE_CHECKS = 10
@@ -93,7 +93,7 @@ def schedule_polls(
         delay = min(jitter * max(BLOCKED_POLL_SECONDS, BLOCKED_BACKOFF_FACTOR * idle_seconds), max_delay)
         priority = Priority.BACKGROUND
     elif status.phase in _STEADY_PHASES and not _has_unfinished_work(state, plan):
-        delay = jitter * max(steady_delay, min(READY_SECONDS_PER_CLUSTER * cluster_count, READY_SECONDS))
+        delay = jitter * max(steady_delay, min(IDLE_SECONDS_PER_CLUSTER * cluster_count, IDLE_SECONDS))
         priority = Priority.BACKGROUND
     else:
         delay = min(waiting_delay, max_delay)

@@ -143,13 +143,15 @@ def _create_pods(
     pods = state.observed.objects.other_pods
     if any(task_of(pod, Purpose.CLEANUP) for pod in pods.values()):
         return ()
+    is_early = state.observed.at - parse_timestamp(restore.since) < FIRST_ATTEMPT_PERIOD
     targets = [
         StagingTarget(
             member=volume.member,
             node=node_of_volume(state, volume.member),
             image=state.observed.agent_image,
             marker=staging_pod_mark(restore, volume.claim),
-            is_first_attempt=state.observed.at - parse_timestamp(restore.since) < FIRST_ATTEMPT_PERIOD,
+            # The pods of a migration wait for each other, so one must not take the quota that another needs.
+            may_exceed_minimum=is_early and not restore.for_migration,
         )
         for volume in volumes
         if volume.claim and state.applied.names.staging_pod(volume.member) not in pods

@@ -65,14 +65,14 @@ class StagingTarget:
         node: The node name, or "" to let the scheduler choose.
         image: The agent image.
         marker: The annotation value that identifies the pod's task.
-        is_first_attempt: Whether the pod may ask for more resources than are sure to fit beside its member.
+        may_exceed_minimum: Whether the pod may ask for more resources than are sure to fit beside its member.
     """
 
     member: str
     node: str
     image: str
     marker: str
-    is_first_attempt: bool = False
+    may_exceed_minimum: bool = False
 
 
 def is_replaying(pod: Pod) -> bool:
@@ -114,12 +114,12 @@ def build_staging_pod(
     fetch["env"] = list(access.env)
     fetch["volumeMounts"] += access.mounts
     # The limit includes the page cache, so a low one makes the download wait for the disk.
-    if _has_revision(fetch) or target.is_first_attempt:
+    if _has_revision(fetch) or target.may_exceed_minimum:
         fetch["resources"]["limits"]["memory"] = replay_memory_limit(applied.spec)
     etcdutl, finish = _restore_containers(applied, restore, target.member, target.image)
     etcdutl["command"].append("--skip-hash-check")  # The download has verified etcd's checksum, if there is one.
     # The kubelet rejects a pod that does not fit, which leads to another attempt. The scheduler would let it wait.
-    if target.is_first_attempt and target.node and (request := _cpu_request(applied.spec)):
+    if target.may_exceed_minimum and target.node and (request := _cpu_request(applied.spec)):
         for container in (fetch, etcdutl):
             container["resources"]["requests"]["cpu"] = request
     return _pod(applied, target, [fetch, etcdutl, finish], access)

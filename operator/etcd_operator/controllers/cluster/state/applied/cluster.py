@@ -149,6 +149,8 @@ def _find_member_to_provision(observed: Observation, applied: AppliedCluster) ->
     *added, following = observed.names.members(count + 1)
     if applied.in_memory or count % 2 or count > observed.cluster.spec.members or tuple(added) != applied.members:
         return ""
+    if any(item.name in (following, observed.names.claim(following)) for item in observed.objects.foreign):
+        return ""  # The StatefulSet controller mounts any claim with a matching name.
     claim = observed.claim_of(following)
     is_used = claim is not None and (claim.is_terminating or CLUSTER_ID in claim.annotations)
     return "" if is_used else following
