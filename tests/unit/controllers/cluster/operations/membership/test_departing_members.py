@@ -46,7 +46,7 @@ async def probe_terminating(observed: Observation, client: EtcdClient, *terminat
         new_pod["status"]["podIP"] = member
         new_pod["status"]["containerStatuses"][0]["started"] = True
         observed = with_object(observed, "pods", new_pod)
-    live = cast(Inventory, SimpleNamespace(names=NAMES, objects=observed.objects))
+    live = cast(Inventory, SimpleNamespace(cluster=observed.cluster, names=NAMES, objects=observed.objects))
     responses = await MemberObserver(make_context(None, etcd=client)).query(live)
     return replace(observed, answers=responses.answers)
 
