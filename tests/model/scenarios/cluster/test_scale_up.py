@@ -66,3 +66,15 @@ def test_no_pod_mounts_a_foreign_claim_in_advance(world: World) -> None:
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     world.store.create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
     assert not reaches(world, lambda: world.store.get("Pod", "a-4") is not None)
+
+
+def test_exit_of_the_early_pod_is_not_reported_as_a_fault(world: World) -> None:
+    world.etcd.on_start = lambda process: setattr(process, "lagging", process.name == "a-3")
+    assert not reaches(world, lambda: count_members(world) == 5)
+    world.etcd.end_faults()
+    for _ in range(15):
+        world.tick()
+        world.reconcile()
+        assert world.cluster is not None
+        assert world.cluster["status"]["phase"] == "Scaling"
+    assert "a-4" in world.etcd.processes

@@ -200,6 +200,13 @@ def _diagnose_crash(name: str, pod: Pod) -> Problem | None:
     return member_problem(_CRASH_REASONS.get(failure.kind, Reason.ETCD_EXITED), message)
 
 
+def has_exited_without_file(pod: Pod) -> bool:
+    """Whether etcd's last exit was for lack of its configuration file."""
+    last_exit = pod.container("etcd").last_exit
+    failure = diagnose_exit(last_exit.message, last_exit.exit_code) if last_exit else None
+    return failure is not None and failure.kind is FailureKind.CONFIG_MISSING
+
+
 def describe_out_of_memory(member: str) -> str:
     return f"Member {member} exceeded its memory limit. Raise the limit in spec.resources."
 

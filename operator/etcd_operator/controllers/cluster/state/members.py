@@ -22,6 +22,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import (
     diagnose_pod,
     diagnose_pod_creation,
     has_been_ready,
+    has_exited_without_file,
     has_only_unready_sidecars,
     is_running,
     member_problem,
@@ -342,6 +343,15 @@ def _evaluate_member(
     problem = _diagnose_foreign_volume(observed, applied, name) or _diagnose_member(observed, name, pod)
     if problem and applied.awaits_backup and problem.reason == Reason.DATA_MISSING:
         problem = None  # The member is meant to exit until the backup has been restored to its volume.
+    is_learner = list_entry is not None and list_entry.is_learner
+    if (
+        problem
+        and problem.reason == Reason.CONFIGURATION_OUTDATED
+        and is_learner
+        and pod
+        and has_exited_without_file(pod)
+    ):
+        problem = None  # The pod is older than its member. See `AppliedCluster.next_member`.
     is_new = applied.member_record(name).joining and not (pod and pod.annotations.get(BOOTSTRAP_GUARD))
     if problem and is_new and problem.reason == Reason.DATA_MISSING:
         # A new member has no data yet. It logs the same error as one that lost its data if it reaches no peer.

@@ -28,9 +28,8 @@ from etcd_operator.controllers.cluster.operations.membership.leadership import m
 from etcd_operator.controllers.cluster.operations.membership.learners import is_stuck_learner
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import may_be_replaced
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.diagnosis import is_running
+from etcd_operator.controllers.cluster.state.diagnosis import has_exited_without_file, is_running
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor, minor_number
 from etcd_operator.core.kube import names as n
@@ -375,18 +374,11 @@ def _is_pod_stale(state: ClusterState, member: MemberState, pod: Pod) -> bool:
         return True
     if not state.membership.confirmed:
         return False  # Without a quorum, joining fails with any configuration.
-    if _lacks_configuration_file(pod):
+    if has_exited_without_file(pod) and not is_running(pod):
         return True  # The pod has started before its member was added, to provision its volume.
     stale = member.cannot_start and member.has_problem(*STALE_CONFIG_REASONS)
     timeout = UNREACHABLE_PEERS_TIMEOUT if member.has_problem(Reason.PEERS_UNREACHABLE) else STALE_CONFIG_TIMEOUT
     return stale and pod.age(state.observed.at) > timeout
-
-
-def _lacks_configuration_file(pod: Pod) -> bool:
-    last_exit = pod.container("etcd").last_exit
-    if last_exit is None or is_running(pod):
-        return False
-    return diagnose_exit(last_exit.message, last_exit.exit_code).kind is FailureKind.CONFIG_MISSING
 
 
 def promote_learners(state: ClusterState) -> Plan | None:
