@@ -119,7 +119,7 @@ def time_changes(cluster: kube.Cluster) -> dict[str, float]:
     """Time every change on an idle three-member EtcdCluster that has had writes."""
     create(cluster, VERSION)
     time.sleep(HEALTH_INTERVAL_WAIT_SECONDS)
-    asyncio.run(write_keys(Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()[f"{NAME}-0"]))
+    write_keys(cluster)
     times: dict[str, float] = {}
 
     def scale_down() -> float:
@@ -139,10 +139,15 @@ def time_changes(cluster: kube.Cluster) -> dict[str, float]:
     return times
 
 
-async def write_keys(endpoint: Endpoint) -> None:
-    async with EtcdClient() as client:
-        for number in range(PRIOR_WRITES):
-            await client.put(endpoint, f"/prior/{number}".encode(), b"value")
+def write_keys(cluster: kube.Cluster) -> None:
+    endpoint = Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read()[f"{NAME}-0"]
+
+    async def write() -> None:
+        async with EtcdClient() as client:
+            for number in range(PRIOR_WRITES):
+                await client.put(endpoint, f"/prior/{number}".encode(), b"value")
+
+    asyncio.run(write())
 
 
 def measure_under_load(cluster: kube.Cluster, local: LocalCluster, report: Report) -> None:

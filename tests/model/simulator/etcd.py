@@ -201,7 +201,7 @@ class Etcd:
         #: How many more membership requests to reject, as etcd does for 5 s after voters connect.
         self.changes_to_reject = 0
         #: The `Process.silent_steps` of new members.
-        self.join_steps = 2
+        self.join_steps = 0
         #: The members that were defragmented, in order, and those on which that outlasts the request.
         self.defragmented: list[str] = []
         self.slow_disks: set[str] = set()

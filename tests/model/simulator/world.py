@@ -51,6 +51,7 @@ class World:
         self.operator = Operator(self.store, self.etcd, self._clock, self.kubernetes.run, namespace)
         self.store.on_delete = self._on_delete
         self.store.on_gone = self._on_gone
+        self.etcd.join_steps = 2
         self.etcd.on_change = self._on_change
         self.etcd.on_force = self._on_force
         self.problems: list[str] = []

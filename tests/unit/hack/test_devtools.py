@@ -208,7 +208,7 @@ def test_heal_stall_is_measured_after_leader_kill(monkeypatch: pytest.MonkeyPatc
 def test_scale_down_times_member_removal_and_completion(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "HEALTH_INTERVAL_WAIT_SECONDS", 0.0)
     monkeypatch.setattr(lifecycle, "scale", lambda _, members: (members / 10, members))
-    for other in ("create", "delete_leader_volume", "restart"):
+    for other in ("create", "write_keys", "delete_leader_volume", "restart"):
         monkeypatch.setattr(lifecycle, other, lambda *_: 0.0)
     unused: Any = SimpleNamespace(delete=lambda *_: None)
     times = lifecycle.time_changes(unused)

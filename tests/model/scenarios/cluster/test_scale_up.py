@@ -72,6 +72,7 @@ def test_exit_of_the_early_pod_is_not_reported_as_a_fault(world: World) -> None:
     world.etcd.on_start = lambda process: setattr(process, "lagging", process.name == "a-3")
     assert not reaches(world, lambda: count_members(world) == 5)
     world.etcd.end_faults()
+    world.etcd.processes["a-3"].silent_steps = 0
     for _ in range(15):
         world.tick()
         world.reconcile()

@@ -10,6 +10,7 @@ etcd_disk_backend_commit_duration_seconds_count 20
 etcd_disk_wal_fsync_duration_seconds_sum {seconds}
 etcd_disk_wal_fsync_duration_seconds_count 1.234567e+06
 etcd_server_has_leader 1
+etcd_server_proposals_applied_total 9
 etcd_server_id{{server_id="1f"}} 1
 """
 

@@ -156,6 +156,8 @@ def reconcile(kube: FakeKube, monkeypatch: pytest.MonkeyPatch, request: pytest.F
         return dict.fromkeys(desired.servers, "")
 
     monkeypatch.setattr(Observer, "probe_endpoints", probe_endpoints)
+    for name in ("MIN_WATCHED_SECONDS", "WATCHED_SECONDS_PER_BINDING"):  # `test_polls` covers the skipped polls.
+        monkeypatch.setattr(f"{ApiServerBindingController.__module__}.{name}", 0.0)
 
     def run(times: int, key: Key = KEY, between: Callable[[], None] = lambda: None) -> list[Result]:
         async def run_all() -> list[Result]:

@@ -1,10 +1,12 @@
 """The staging pods of a location with a revision merge the segments themselves."""
 
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.controllers.cluster.operations.restore import staging
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import FETCH_CONTAINER, stages_of
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.continuous.replay_pod import replay_memory_limit
@@ -36,7 +38,8 @@ def with_fetch_state(observed: Observation, phase: str, state: dict[str, Any]) -
     return with_object(observed, "other_pods", {**observed.objects.other_pods["a-0-restore"].raw, "status": status})
 
 
-def test_only_a_replay_gets_the_revision_and_more_memory() -> None:
+def test_only_a_replay_gets_the_revision_and_always_more_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(staging, "FIRST_ATTEMPT_PERIOD", timedelta())
     replay, ordinary = (
         observed.objects.other_pods["a-0-restore"].spec["initContainers"][0]
         for observed in (replay_in_progress(), staging_in_progress())
