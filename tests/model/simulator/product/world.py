@@ -79,6 +79,7 @@ class ProductWorld:
         self.store.create_namespaces()
         self.store.on_gone = self._release_volume
         self.etcd = Etcd()
+        self.etcd.join_steps = 2
         self.kubernetes = Controllers(self.store, self.etcd, self._clock)
         self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
         if production:
