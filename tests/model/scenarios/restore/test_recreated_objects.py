@@ -335,6 +335,14 @@ def test_old_export_starts_the_members_that_replaced_its_own(replacements: int) 
         world.store.create(manifest)
     for _ in range(5):
         world.tick()
+    if replacements > 1:
+        # Neither record is that of an initial member, and a member without a quorum serves no list.
+        run_until(world, lambda: "delete its ConfigMap and StatefulSet" in str(world.cluster))
+        world.apply(spec(paused=True))
+        world.delete("ConfigMap", "a-config")
+        world.delete("StatefulSet", "a")
+        run_until(world, lambda: not world.etcd.processes)
+        world.apply(spec())
     world.settle()
     assert world.steady_state_problem() is None
     assert set(world.membership.voters) == voters

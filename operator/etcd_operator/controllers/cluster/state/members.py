@@ -8,7 +8,7 @@ unknown.
 A fence makes every pod unready, so an unready pod of a fenced cluster does not show that the member is down.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Literal
@@ -356,6 +356,8 @@ def _evaluate_member(
     if problem and is_new and problem.reason == Reason.DATA_MISSING:
         # A new member has no data yet. It logs the same error as one that lost its data if it reaches no peer.
         problem = _peers_unreachable(observed, f"The new member {name} has not reached the other members yet.")
+    if problem and problem.reason == Reason.DATA_MISSING and list_entry is None:
+        problem = _with_other_member_of_claim(observed, applied, name, problem)
     cause = _diagnose_health(
         name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem, now=observed.at
     )
@@ -480,6 +482,19 @@ def _diagnose_foreign_volume(observed: Observation, applied: AppliedCluster, nam
         message=f"PersistentVolumeClaim {observed.names.claim(name)} holds the data of another etcd cluster "
         f"({record.cluster_id}). Replace it with the volume of member {name}.",
     )
+
+
+def _with_other_member_of_claim(observed: Observation, applied: AppliedCluster, name: str, problem: Problem) -> Problem:
+    """Say if the data may only seem to be missing. Without a member list, nothing shows which record is outdated."""
+    claim, member_id = observed.claim_of(name), applied.member_record(name).member_id
+    record = volume_record(claim, name) if claim else None
+    if record is None or record.cluster_id != applied.cluster_id or member_id in ("", record.member_id):
+        return problem
+    advice = (
+        "Its claim records another member, whose data may be intact. If you imported the objects, do not force a "
+        "recovery. Pause the cluster, delete its ConfigMap and StatefulSet, and resume it."
+    )
+    return replace(problem, message=sentences(problem.message, advice))
 
 
 def _diagnose_member(observed: Observation, name: str, pod: Pod | None) -> Problem | None:
