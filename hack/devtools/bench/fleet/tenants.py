@@ -25,15 +25,17 @@ TIMEOUT_SECONDS = 120.0
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Tenant:
-    """The binding and the EtcdCluster in one namespace."""
+    """The binding, the schedule and the EtcdCluster in one namespace."""
 
     namespace: str
     binding: kube.Manifest
+    schedule: kube.Manifest
     etcd: kube.Manifest
 
     def digests(self, namespace: str, client_secret: Mapping[str, bytes]) -> list[str]:
         """Return the hashes in the objects of a copy with this namespace and client Secret. See `digests.Digests`."""
-        binding, etcd = json.loads(json.dumps([self.binding, self.etcd]).replace(self.namespace, namespace))
+        originals = json.dumps([self.binding, self.schedule, self.etcd])
+        binding, schedule, etcd = json.loads(originals.replace(self.namespace, namespace))
         observed = Observation(
             binding=ApiServerBinding.model_validate(binding),
             raw=binding,
@@ -45,13 +47,13 @@ class Tenant:
         )
         config = desired_client_config(observed)
         assert config is not None
-        return [config.ca_digest, config.digest, ApiServer.of(binding).record_name]
+        return [config.ca_digest, config.digest, ApiServer.of(binding).record_name, _store_check_id(schedule, etcd)]
 
 
 def create_tenant(cluster: kube.Cluster, namespace: str, etcd_name: str) -> Tenant:
     """Add the objects to a Ready cluster, and wait until they need no more work. Raises kube.Timeout."""
     etcd = cluster.get("etcdclusters", namespace, etcd_name) or {}
-    _create_schedule(cluster, namespace, etcd)
+    schedule = _create_schedule(cluster, namespace, etcd)
     spec = {"clusterRef": {"name": etcd_name}, "endpoints": "Members", "target": {"deployment": {"name": NAME}}}
     cluster.apply(_deployment(), _resource("ApiServerBinding", spec), namespace=namespace)
     cluster.wait_for_one(_has_etcd_flags, "deployments", namespace, NAME, timeout=TIMEOUT_SECONDS, what="etcd flags")
@@ -61,10 +63,10 @@ def create_tenant(cluster: kube.Cluster, namespace: str, etcd_name: str) -> Tena
     binding = cluster.wait_for_one(
         lambda raw: kube.is_true(raw, "Ready"), "apiserverbindings", namespace, NAME, timeout=TIMEOUT_SECONDS
     )
-    return Tenant(namespace=namespace, binding=binding, etcd=etcd)
+    return Tenant(namespace=namespace, binding=binding, schedule=schedule, etcd=etcd)
 
 
-def _create_schedule(cluster: kube.Cluster, namespace: str, etcd: kube.Manifest) -> None:
+def _create_schedule(cluster: kube.Cluster, namespace: str, etcd: kube.Manifest) -> kube.Manifest:
     """Create a schedule that is not due during the benchmark."""
     month = (datetime.now(UTC).month + 5) % 12 + 1
     spec = {
@@ -74,8 +76,12 @@ def _create_schedule(cluster: kube.Cluster, namespace: str, etcd: kube.Manifest)
     }
     cluster.apply(_resource("EtcdBackupSchedule", spec), namespace=namespace)
     raw = cluster.wait_for_one(lambda raw: "status" in raw, "etcdbackupschedules", namespace, NAME)
-    check = store_check_task(EtcdBackupSchedule.model_validate(raw), EtcdCluster.model_validate(etcd).spec)
-    _patch_status(cluster, namespace, "etcdbackupschedule", "/status/checkedStore", check.id)
+    _patch_status(cluster, namespace, "etcdbackupschedule", "/status/checkedStore", _store_check_id(raw, etcd))
+    return raw
+
+
+def _store_check_id(schedule: kube.Manifest, etcd: kube.Manifest) -> str:
+    return store_check_task(EtcdBackupSchedule.model_validate(schedule), EtcdCluster.model_validate(etcd).spec).id
 
 
 def _patch_status(cluster: kube.Cluster, namespace: str, kind: str, path: str, value: object) -> None:
