@@ -241,7 +241,7 @@ def test_printer_columns_show_the_status(kubectl: Kubectl) -> None:
     assert row.endswith("Details.")
     assert "+12% in 7d" in row
     head, row = kubectl.ok("get", "etcdrestore").splitlines()
-    assert head.split() == ["NAME", "CLUSTER", "BACKUP", "STATUS", "READY", "AGE"]
+    assert head.split() == ["NAME", "CLUSTER", "BACKUP", "STATUS", "READY", "EXPIRES", "AGE"]
     assert row.split()[2:4] == ["Completed", "True"]
 
 
