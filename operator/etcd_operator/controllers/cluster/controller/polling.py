@@ -57,12 +57,16 @@ _OFFLINE_OPERATIONS = (OperationName.RESTORE, OperationName.RECOVERY)
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PollSchedule:
-    """The seconds until the next evaluation, the seconds between health checks until then, and their priority."""
+    """The seconds until the next evaluation, the cluster's factor for intervals, and the priority of its polls."""
 
     evaluation_delay: float
-    health_check_interval: float
+    jitter: float
     priority: Priority
     are_events_urgent: bool
+
+    def health_check_interval(self, cluster_count: int) -> float:
+        """Return the seconds between health checks. After a restart, the count grows before the next evaluation."""
+        return self.jitter * (MIN_HEALTH_CHECK_SECONDS + HEALTH_CHECK_SECONDS_PER_CLUSTER * cluster_count)
 
 
 def schedule_polls(
@@ -100,7 +104,7 @@ def schedule_polls(
         priority = Priority.NORMAL
     return PollSchedule(
         evaluation_delay=min([delay, *_seconds_until_deadlines(state, status)]),
-        health_check_interval=jitter * (MIN_HEALTH_CHECK_SECONDS + HEALTH_CHECK_SECONDS_PER_CLUSTER * cluster_count),
+        jitter=jitter,
         priority=priority,
         are_events_urgent=_has_client_service(state),
     )

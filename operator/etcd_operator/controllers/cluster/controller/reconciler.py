@@ -460,7 +460,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         schedule = pending.schedule
         delay = pending.due_at - self._clock.monotonic()
         if pending.health_check.endpoints:
-            delay = min(delay, schedule.health_check_interval)
+            delay = min(delay, schedule.health_check_interval(len(self._memories)))
         return Result(requeue_after=delay, priority=schedule.priority, are_events_urgent=schedule.are_events_urgent)
 
 
