@@ -257,10 +257,9 @@ def test_preview_warns_of_workloads_without_their_network_policy() -> None:
     assert "NetworkPolicy" in undelete(SHOP, NEW_SHOP, BACKUP | {"networkpolicies/shop/x": stored("x")}).warnings[0]
 
 
-def test_preview_warns_of_the_garbage_collector_only_if_an_owner_returns() -> None:
-    (warning,) = undelete(named("deployment/web"), without(*DEPLOYMENT), is_exact=True).warnings
+def test_preview_warns_of_the_garbage_collector_because_any_object_can_be_an_owner() -> None:
+    (warning,) = undelete(named("cm/settings"), without("configmaps/shop/settings")).warnings
     assert "restart kube-controller-manager" in warning
-    assert undelete(named("cm/settings"), without("configmaps/shop/settings")).warnings == []
 
 
 # --- Volumes
