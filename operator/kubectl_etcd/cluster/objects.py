@@ -61,7 +61,11 @@ def list_all(kubectl: Kubectl, kind: type[R], *, all_namespaces: bool = False) -
 
 def manifests_for(kubectl: Kubectl, kind: type[R], cluster: str) -> list[Manifest]:
     """Return the backups, schedules, restores or migrations that refer to the cluster."""
-    return [raw for raw in kubectl.items(resource_name(kind)) if raw["spec"]["clusterRef"]["name"] == cluster]
+    return [raw for raw in kubectl.items(resource_name(kind)) if refers_to(raw, cluster)]
+
+
+def refers_to(manifest: Manifest, cluster: str) -> bool:
+    return bool(manifest["spec"]["clusterRef"]["name"] == cluster)
 
 
 def list_for(kubectl: Kubectl, kind: type[R], cluster: str) -> list[R]:

@@ -43,7 +43,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
     ]
     neighbors = None
     if cluster.status.access_control:
-        neighbors = _optional("other clusters", lambda: objects.list_all(kubectl, EtcdCluster), unreadable)
+        neighbors = _optional("other clusters", related.list_clusters, unreadable)
     bindings = [binding for group in groups for binding in group or ()]
     return Overview(
         cluster=cluster,
@@ -112,13 +112,19 @@ class _Related:
         self._kubectl = kubectl
         self._cluster = cluster.metadata
         self._batch: list[Manifest] | None = None
-        kinds = (EtcdBackup, EtcdBackupSchedule, EtcdMigration, ApiServerBinding)
+        kinds: list[type[objects.Resource]] = [EtcdBackup, EtcdBackupSchedule, EtcdMigration, ApiServerBinding]
+        if cluster.status.access_control:
+            kinds.append(EtcdCluster)
         with suppress(KubectlError):
             self._batch = kubectl.items(",".join(objects.resource_name(kind) for kind in kinds))
 
+    def list_clusters(self) -> list[EtcdCluster]:
+        """Return the namespace's clusters. Only a cluster with access control needs them."""
+        return [objects.parse(EtcdCluster, raw) for raw in self.read(EtcdCluster, self._cluster.namespace)]
+
     def list_for_cluster(self, kind: type[objects.R]) -> list[objects.R]:
         found = self.read(kind, self._cluster.namespace)
-        return [objects.parse(kind, raw) for raw in found if raw["spec"]["clusterRef"]["name"] == self._cluster.name]
+        return [objects.parse(kind, raw) for raw in found if objects.refers_to(raw, self._cluster.name)]
 
     def read(self, kind: type[objects.R], namespace: str) -> list[Manifest]:
         if self._batch is None or namespace != self._cluster.namespace:
