@@ -67,11 +67,14 @@ class Scheduler:
         """Create a cluster in steady state, as one of `FLEET_SIZE`."""
         self.world.apply(spec(**fields))
         self.world.settle()
+        self.add_other_clusters()
+        self.run(20)
+
+    def add_other_clusters(self) -> None:
         memories = self.world.operator.controller._memories
         for number in range(FLEET_SIZE - 1):
             key = Key("EtcdCluster", "other", str(number))
             memories[key] = reconciler.ClusterMemory(key=key, uid=key.name)
-        self.run(20)
 
     @property
     def status(self) -> Manifest:
@@ -95,6 +98,15 @@ def test_steady_cluster_with_clients_costs_one_connection_per_check(scheduler: S
     assert 4 <= scheduler.probes <= 8
     assert scheduler.world.operator.result.priority is Priority.BACKGROUND
     assert scheduler.world.operator.result.are_events_urgent
+
+
+def test_checks_slow_down_as_soon_as_more_clusters_are_known(scheduler: Scheduler) -> None:
+    scheduler.world.apply(spec())
+    scheduler.world.settle()
+    scheduler.run(60)
+    scheduler.add_other_clusters()
+    scheduler.run(60)
+    assert scheduler.probes <= 3
 
 
 def test_leader_change_is_reported_within_one_check(scheduler: Scheduler) -> None:
