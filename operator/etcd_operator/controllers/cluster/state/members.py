@@ -340,24 +340,7 @@ def _evaluate_member(
 ) -> MemberState:
     pod, answer = observed.objects.pods.get(name), observed.answers.get(name)
     foreign = _is_foreign(answer, applied.cluster_id)
-    problem = _diagnose_foreign_volume(observed, applied, name) or _diagnose_member(observed, name, pod)
-    if problem and applied.awaits_backup and problem.reason == Reason.DATA_MISSING:
-        problem = None  # The member is meant to exit until the backup has been restored to its volume.
-    is_learner = list_entry is not None and list_entry.is_learner
-    if (
-        problem
-        and problem.reason == Reason.CONFIGURATION_OUTDATED
-        and is_learner
-        and pod
-        and has_exited_without_file(pod)
-    ):
-        problem = None  # The pod is older than its member. See `AppliedCluster.next_member`.
-    is_new = applied.member_record(name).joining and not (pod and pod.annotations.get(BOOTSTRAP_GUARD))
-    if problem and is_new and problem.reason == Reason.DATA_MISSING:
-        # A new member has no data yet. It logs the same error as one that lost its data if it reaches no peer.
-        problem = _peers_unreachable(observed, f"The new member {name} has not reached the other members yet.")
-    if problem and problem.reason == Reason.DATA_MISSING and list_entry is None:
-        problem = _with_other_member_of_claim(observed, applied, name, problem)
+    problem = _find_problem(observed, applied, name, list_entry)
     cause = _diagnose_health(
         name, pod, answer, foreign=foreign, list_entry=list_entry, problem=problem, now=observed.at
     )
@@ -390,6 +373,26 @@ def _evaluate_member(
         is_loading=loading is not None,
         disk=observed.disks.get(list_entry.id, Disk()) if list_entry else Disk(),
     )
+
+
+def _find_problem(
+    observed: Observation, applied: AppliedCluster, name: str, list_entry: Member | None
+) -> Problem | None:
+    """Diagnose the member's pod and volume. Some exits mean something else before a member has had data."""
+    pod = observed.objects.pods.get(name)
+    problem = _diagnose_foreign_volume(observed, applied, name) or _diagnose_member(observed, name, pod)
+    if problem and problem.reason == Reason.CONFIGURATION_OUTDATED:
+        # A learner's pod can be older than its member. See `AppliedCluster.next_member`.
+        is_early = list_entry and list_entry.is_learner and pod and has_exited_without_file(pod)
+        return None if is_early else problem
+    if problem is None or problem.reason != Reason.DATA_MISSING:
+        return problem
+    if applied.awaits_backup:
+        return None  # The member is meant to exit until the backup has been restored to its volume.
+    if applied.member_record(name).joining and not (pod and pod.annotations.get(BOOTSTRAP_GUARD)):
+        # A new member has no data yet. It logs the same error as one that lost its data if it reaches no peer.
+        return _peers_unreachable(observed, f"The new member {name} has not reached the other members yet.")
+    return problem if list_entry else _with_other_member_of_claim(observed, applied, name, problem)
 
 
 def _describe_loading(observed: Observation, pod: Pod, answer: MemberProbe, list_entry: Member | None) -> str | None:
