@@ -70,9 +70,9 @@ class Scheduler:
         self.add_other_clusters()
         self.run(20)
 
-    def add_other_clusters(self) -> None:
+    def add_other_clusters(self, count: int = FLEET_SIZE - 1) -> None:
         memories = self.world.operator.controller._memories
-        for number in range(FLEET_SIZE - 1):
+        for number in range(count):
             key = Key("EtcdCluster", "other", str(number))
             memories[key] = reconciler.ClusterMemory(key=key, uid=key.name)
 
@@ -103,9 +103,10 @@ def test_steady_cluster_with_clients_costs_one_connection_per_check(scheduler: S
 def test_checks_slow_down_as_soon_as_more_clusters_are_known(scheduler: Scheduler) -> None:
     scheduler.world.apply(spec())
     scheduler.world.settle()
-    scheduler.run(60)
+    scheduler.add_other_clusters(100)
+    scheduler.run(20)
     scheduler.add_other_clusters()
-    scheduler.run(60)
+    scheduler.run(150)
     assert scheduler.probes <= 3
 
 
