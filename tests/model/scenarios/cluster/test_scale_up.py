@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from model.scenarios.builders import spec
+from etcd_operator.core.kube.names import REPLACE_VOLUME
+from model.scenarios.builders import run, spec
 from model.simulator.world import World
 
 
@@ -79,3 +80,50 @@ def test_exit_of_the_early_pod_is_not_reported_as_a_fault(world: World) -> None:
         assert world.cluster is not None
         assert world.cluster["status"]["phase"] == "Scaling"
     assert "a-4" in world.etcd.processes
+
+
+def fail_node_of(world: World, member: str) -> None:
+    """Fail the member's node, and evict its pod as Kubernetes does. The pod stays terminating."""
+    pod = world.store.get("Pod", member)
+    assert pod is not None
+    world.kubernetes.fail_node(pod["spec"]["nodeName"])
+    world.store.delete("Pod", member)
+
+
+def fail_node_of_early_pod(world: World) -> None:
+    world.etcd.join_steps = 0
+    assert reaches(world, lambda: count_claims(world) == 5)
+    fail_node_of(world, "a-4")
+
+
+def test_learner_on_a_failed_node_is_replaced_on_request(world: World) -> None:
+    fail_node_of_early_pod(world)
+    run(world, 20)
+    world.apply(spec(5))
+    claim = world.store.get("PersistentVolumeClaim", "data-a-4")
+    assert claim is not None
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {REPLACE_VOLUME: f"{claim['metadata']['uid']}/1"}}})
+    run(world, 60, until=lambda: "a-4" in world.etcd.processes)
+    assert "a-4" in world.etcd.processes
+
+
+def test_learner_on_a_failed_node_moves_when_its_claim_is_deleted(world: World) -> None:
+    fail_node_of_early_pod(world)
+    run(world, 20)
+    world.store.delete("PersistentVolumeClaim", "data-a-4")
+    run(world, 60, until=lambda: "a-4" in world.etcd.processes)
+    assert "a-4" in world.etcd.processes
+
+
+def test_scale_up_waits_until_the_replacement_for_a_failed_node_has_started(world: World) -> None:
+    """A listed member without an address would keep the replacement from starting."""
+    world.etcd.join_steps = 0
+    fail_node_of(world, "a-0")
+    world.apply(spec(5, healing={"replaceAfter": "2m"}))
+    for _ in range(200):
+        world.reconcile()
+        if count_members(world) > 3:
+            break
+        world.tick()
+    assert count_members(world) > 3
+    assert "a-0" in world.etcd.processes

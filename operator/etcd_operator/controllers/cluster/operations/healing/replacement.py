@@ -237,14 +237,17 @@ def _was_removed(state: ClusterState, member: MemberState) -> bool:
     """Whether the member's pod belongs to a predecessor that was removed from etcd.
 
     Either the claim's abandoned mark names the pod, or the pod has a bootstrap guard (see `resources.config_map`) while
-    a new member of the same name is joining. A joining member never has a guard.
+    a new member of the same name is joining. A joining member never has a guard. Nor has a predecessor that never
+    started. Its pod has a deleted claim, on which the unstarted member must not start either.
     """
     if not state.membership.confirmed or member.pod is None:
         return False
     if _read_abandoned_mark(state, member.name)[1] == member.pod.uid:
         return True
     had_guard = bool(member.pod.annotations.get(n.BOOTSTRAP_GUARD))
-    return had_guard and state.applied.member_record(member.name).joining
+    is_unstarted = member.list_entry is not None and not member.list_entry.started
+    has_old_volume = is_unstarted and state.observed.is_claim_terminating(member.name)
+    return (had_guard or has_old_volume) and state.applied.member_record(member.name).joining
 
 
 def _is_pod_stuck(state: ClusterState, member: MemberState) -> bool:

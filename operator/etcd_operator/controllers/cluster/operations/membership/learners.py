@@ -28,10 +28,11 @@ def is_stuck_learner(state: ClusterState, member: MemberState) -> bool:
         return member.cannot_start
     if member.cannot_start and member.lasting_problem:
         return True
+    is_predecessor = state.applied.member_record(member.name).joining and member.pod.annotations.get(BOOTSTRAP_GUARD)
+    if is_predecessor and not (member.pod.is_terminating and member.pod.metadata.get("finalizers")):
+        return False  # The pod is about to be deleted, by force if necessary.
     if member.pod.is_terminating:
         return is_termination_overdue(member.pod, state.observed.at)
-    if state.applied.member_record(member.name).joining and member.pod.annotations.get(BOOTSTRAP_GUARD):
-        return False  # The pod is that of the member's predecessor, and is about to be deleted.
     if started_at := member.started_at(state.observed.at):
         return state.observed.at - started_at >= join_timeout(state)
     return member.pod.age(state.observed.at) >= POD_START_TIMEOUT
