@@ -356,7 +356,7 @@ spec:
                         retention: 30m
                     httpOnClientPort:
                       description: |-
-                        Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC.
+                        Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC. Without client TLS, they always do.
 
                         Port 2382 always serves HTTP. Enable this field for HTTP clients that discover members, such as Patroni, because members advertise port 2379. With TLS, gRPC then goes through etcd's HTTP server, where heavy reads can delay watches. Leave it off for a kube-apiserver.
                       type: boolean
@@ -1727,7 +1727,7 @@ spec:
                     memberExposure: Internal
                 clients:
                   description: |-
-                    Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
+                    Applications that each receive a certificate or a password in a Secret, also in other namespaces that opt in.
 
                     Every client can read and write all keys unless spec.accessControl.enabled is true.
                   type: array
@@ -1736,20 +1736,22 @@ spec:
                     - name
                   x-kubernetes-list-type: map
                   items:
-                    description: An application that receives its own client certificate and the connection details
-                      in a Secret.
+                    description: An application that receives its own certificate or password, and the connection
+                      details, in a Secret.
                     type: object
                     required:
                       - name
                     x-kubernetes-validations:
                       - fieldPath: .permissions
-                        message: 'must be empty while omitCommonName is true: a certificate without a common name
-                          identifies no etcd user'
-                        rule: '!self.omitCommonName || !has(self.permissions) || size(self.permissions) == 0'
+                        message: must list at least one prefix for a client with a password
+                        rule: '!has(self.password) || has(self.permissions) && size(self.permissions) > 0'
+                      - fieldPath: .certificateDuration
+                        message: 'cannot be set together with password: such a client gets no certificate'
+                        rule: '!has(self.password) || !has(self.certificateDuration)'
                     properties:
                       name:
                         description: |-
-                          Name of the client. By default, it is the common name of the certificate, which etcd uses as the user name.
+                          Name of the client and of its etcd user. It is the common name of the certificate.
 
                           The Secret <cluster>-client-<name> contains ca.crt, tls.crt, tls.key, endpoints (gRPC) and http-endpoints (JSON gateway). It is renewed automatically.
                         type: string
@@ -1760,13 +1762,44 @@ spec:
                             rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                           - message: must not be a reserved name (root, external-etcd-operator, ca)
                             rule: '!(self in [''root'', ''external-etcd-operator'', ''ca''])'
-                      omitCommonName:
+                      certificateDuration:
                         description: |-
-                          If true, the certificate has no common name and identifies no etcd user. Changing it issues a new certificate.
+                          Validity period of this client's certificate. Defaults to spec.tls.certificateDuration. Choose a long period for a program that reads its certificate only at startup. No certificate outlives its CA.
 
-                          With etcd authentication enabled, the JSON gateway accepts only such certificates. The client must then log in with a user name and password.
-                        type: boolean
-                        default: false
+                          A new value replaces the certificate at once. With a cert-manager issuer, it applies at the next renewal, or when you delete the client's Secret.
+                        type: string
+                        maxLength: 32
+                        x-kubernetes-validations:
+                          - message: must be a duration of at least 10m, such as 43800h. The units are h, m, s and
+                              ms
+                            rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
+                      password:
+                        description: |-
+                          If set, the client logs in with a password at the endpoint of spec.accessControl.passwordLogin. Its Secret has username and password instead of tls.crt and tls.key. With {}, the operator generates the password.
+
+                          Changing or removing a password causes a rolling restart, which ends the watches that were opened with it.
+                        type: object
+                        properties:
+                          secretRef:
+                            description: |-
+                              Your own Secret with the password. Change it to rotate the password. While it is missing or invalid, the client keeps its current password.
+
+                              If omitted, the operator generates a password unless the Secret <cluster>-client-<name> has one. To rotate that password, delete that Secret.
+                            type: object
+                            required:
+                              - name
+                            properties:
+                              name:
+                                description: Name of the object.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                              key:
+                                description: Key whose value is the password. It must have 1 to 72 bytes of UTF-8.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                default: password
                       namespaces:
                         description: |-
                           Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
@@ -1816,6 +1849,11 @@ spec:
                 accessControl:
                   description: etcd users and roles for spec.clients and for ApiServerBindings.
                   type: object
+                  x-kubernetes-validations:
+                    - fieldPath: .passwordLogin.enabled
+                      message: 'must be false while spec.accessControl.enabled is false: etcd would not ask for
+                        a password'
+                      rule: self.enabled || !self.passwordLogin.enabled
                   properties:
                     enabled:
                       description: |-
@@ -1824,8 +1862,190 @@ spec:
                         It requires client TLS and etcd 3.5.33, 3.6.14, 3.7.1 or a later patch. Enabling it on a running cluster causes a rolling restart of the members and of bound API servers. Users that the operator did not create are not changed. Setting it back to false disables authentication, unless that was already enabled before.
                       type: boolean
                       default: false
+                    passwordLogin:
+                      description: An endpoint at the proxy for clients that have a password and no certificate.
+                      type: object
+                      properties:
+                        enabled:
+                          description: |-
+                            If true, the Service <cluster>-login serves gRPC and the JSON gateway on port 2379. Every etcd user that has a password can log in there. The endpoint accepts connections only while etcd confirms that authentication is enabled.
+
+                            A change restarts the proxies, and the members one at a time. While it is true, the members issue JSON Web Tokens, which stay valid across restarts. They expire after 10 minutes, or after auth-token-ttl in spec.options.extra.
+                          type: boolean
+                          default: false
+                        transport:
+                          description: TLS presents a server certificate from the client CA. PlainText exposes passwords
+                            and keys to the network between a client and the proxy. The proxy always reaches the
+                            members with mutual TLS.
+                          type: string
+                          enum:
+                            - TLS
+                            - PlainText
+                          default: TLS
+                        from:
+                          description: Sources that the NetworkPolicy admits to this endpoint. It always admits
+                            the pods of this namespace that have the label externaletcd.io/client-of=<cluster>.
+                            spec.access.from does not apply.
+                          type: array
+                          maxItems: 32
+                          x-kubernetes-list-type: atomic
+                          items:
+                            description: A source or destination of traffic, as in a NetworkPolicy.
+                            type: object
+                            x-kubernetes-validations:
+                              - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
+                                rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                            properties:
+                              podSelector:
+                                description: Selects pods in the EtcdCluster's namespace, or in the namespaces that
+                                  namespaceSelector selects.
+                                type: object
+                                properties:
+                                  matchLabels:
+                                    description: Label keys and values that must all match.
+                                    type: object
+                                    maxProperties: 16
+                                    additionalProperties:
+                                      type: string
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                  matchExpressions:
+                                    description: Label selector requirements that must all match.
+                                    type: array
+                                    maxItems: 16
+                                    x-kubernetes-list-type: atomic
+                                    items:
+                                      description: A label selector requirement.
+                                      type: object
+                                      required:
+                                        - key
+                                        - operator
+                                      x-kubernetes-validations:
+                                        - fieldPath: .values
+                                          message: is required for In and NotIn, and must be empty for Exists and
+                                            DoesNotExist
+                                          rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                            > 0)
+                                      properties:
+                                        key:
+                                          description: Label key that the requirement applies to.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 316
+                                          pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                        operator:
+                                          description: 'Relationship between the key and the values: In, NotIn,
+                                            Exists or DoesNotExist.'
+                                          type: string
+                                          enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                        values:
+                                          description: Label values. Required for In and NotIn. Must be empty for
+                                            Exists and DoesNotExist.
+                                          type: array
+                                          maxItems: 32
+                                          x-kubernetes-list-type: atomic
+                                          items:
+                                            type: string
+                                            maxLength: 63
+                                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                              namespaceSelector:
+                                description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
+                                type: object
+                                properties:
+                                  matchLabels:
+                                    description: Label keys and values that must all match.
+                                    type: object
+                                    maxProperties: 16
+                                    additionalProperties:
+                                      type: string
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                  matchExpressions:
+                                    description: Label selector requirements that must all match.
+                                    type: array
+                                    maxItems: 16
+                                    x-kubernetes-list-type: atomic
+                                    items:
+                                      description: A label selector requirement.
+                                      type: object
+                                      required:
+                                        - key
+                                        - operator
+                                      x-kubernetes-validations:
+                                        - fieldPath: .values
+                                          message: is required for In and NotIn, and must be empty for Exists and
+                                            DoesNotExist
+                                          rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                            > 0)
+                                      properties:
+                                        key:
+                                          description: Label key that the requirement applies to.
+                                          type: string
+                                          minLength: 1
+                                          maxLength: 316
+                                          pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                        operator:
+                                          description: 'Relationship between the key and the values: In, NotIn,
+                                            Exists or DoesNotExist.'
+                                          type: string
+                                          enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                        values:
+                                          description: Label values. Required for In and NotIn. Must be empty for
+                                            Exists and DoesNotExist.
+                                          type: array
+                                          maxItems: 32
+                                          x-kubernetes-list-type: atomic
+                                          items:
+                                            type: string
+                                            maxLength: 63
+                                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                              ipBlock:
+                                description: Selects addresses that do not belong to pods.
+                                type: object
+                                required:
+                                  - cidr
+                                x-kubernetes-validations:
+                                  - fieldPath: .except
+                                    message: must be within cidr
+                                    rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
+                                      || cidr(self.cidr).containsCIDR(each))'
+                                properties:
+                                  cidr:
+                                    description: IP address range in CIDR notation, such as 192.0.2.0/24.
+                                    type: string
+                                    minLength: 1
+                                    maxLength: 64
+                                    x-kubernetes-validations:
+                                      - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                        rule: isCIDR(self)
+                                  except:
+                                    description: Ranges to exclude. They must be within cidr.
+                                    type: array
+                                    maxItems: 32
+                                    x-kubernetes-list-type: atomic
+                                    items:
+                                      type: string
+                                      minLength: 1
+                                      maxLength: 64
+                                      x-kubernetes-validations:
+                                        - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                          rule: isCIDR(self)
+                      default:
+                        enabled: false
+                        transport: TLS
                   default:
                     enabled: false
+                    passwordLogin:
+                      enabled: false
+                      transport: TLS
                 podTemplate:
                   description: |-
                     Customizations for member pods, such as labels, a node selector, tolerations or additional containers.
@@ -2788,6 +3008,9 @@ spec:
                   memberExposure: Internal
                 accessControl:
                   enabled: false
+                  passwordLogin:
+                    enabled: false
+                    transport: TLS
                 healing:
                   replaceAfter: 5m
                   oldDataRetention: 168h
@@ -2901,6 +3124,11 @@ spec:
                       items:
                         type: string
                         maxLength: 512
+                    passwordLogin:
+                      description: Address for clients that log in with a password. Omitted unless a ready proxy
+                        serves it.
+                      type: string
+                      maxLength: 512
                 members:
                   description: Status of each member, including pods that are not in etcd's member list.
                   type: array
@@ -3150,7 +3378,8 @@ spec:
                             type: string
                             maxLength: 512
                           secretName:
-                            description: Name of the Secret with the certificate, in the namespace of the EtcdCluster.
+                            description: Name of the Secret with the certificate or the password, in the namespace
+                              of the EtcdCluster.
                             type: string
                             maxLength: 512
                           state:
@@ -3167,7 +3396,8 @@ spec:
                               - Refused
                               - Unknown
                           message:
-                            description: Why the user is refused, or what its deletion waits for.
+                            description: Why the user is refused or lacks its password, or what its deletion waits
+                              for.
                             type: string
                             maxLength: 4096
                 keyPrefixes:
@@ -4016,7 +4246,11 @@ spec:
               message: must each have permissions while spec.accessControl.enabled is true. For a client whose etcd
                 user you manage yourself, set permissions to []
               rule: '!self.spec.accessControl.enabled || !has(self.spec.clients) || self.spec.clients.all(client,
-                has(client.permissions) || client.omitCommonName)'
+                has(client.permissions))'
+            - fieldPath: .spec.proxy.enabled
+              message: 'must be true while spec.accessControl.passwordLogin.enabled is true: the proxy serves that
+                endpoint'
+              rule: '!self.spec.accessControl.passwordLogin.enabled || self.spec.proxy.enabled'
             - fieldPath: .spec.version
               message: 'must be at least 3.5.33 while spec.accessControl.enabled is true: clients can bypass permissions
                 in older 3.5 releases'

@@ -2640,6 +2640,9 @@ spec:
                 networkPolicy: Managed
               accessControl:
                 enabled: false
+                passwordLogin:
+                  enabled: false
+                  transport: TLS
               bootstrap:
                 startEmptyIfNoBackup: false
               defragmentation:
@@ -3208,6 +3211,9 @@ spec:
               accessControl:
                 default:
                   enabled: false
+                  passwordLogin:
+                    enabled: false
+                    transport: TLS
                 description: etcd users and roles for spec.clients and for ApiServerBindings.
                 properties:
                   enabled:
@@ -3222,7 +3228,192 @@ spec:
                       did not create are not changed. Setting it back to false disables authentication, unless that
                       was already enabled before.'
                     type: boolean
+                  passwordLogin:
+                    default:
+                      enabled: false
+                      transport: TLS
+                    description: An endpoint at the proxy for clients that have a password and no certificate.
+                    properties:
+                      enabled:
+                        default: false
+                        description: 'If true, the Service <cluster>-login serves gRPC and the JSON gateway on port
+                          2379. Every etcd user that has a password can log in there. The endpoint accepts connections
+                          only while etcd confirms that authentication is enabled.
+
+
+                          A change restarts the proxies, and the members one at a time. While it is true, the members
+                          issue JSON Web Tokens, which stay valid across restarts. They expire after 10 minutes,
+                          or after auth-token-ttl in spec.options.extra.'
+                        type: boolean
+                      from:
+                        description: Sources that the NetworkPolicy admits to this endpoint. It always admits the
+                          pods of this namespace that have the label externaletcd.io/client-of=<cluster>. spec.access.from
+                          does not apply.
+                        items:
+                          description: A source or destination of traffic, as in a NetworkPolicy.
+                          properties:
+                            ipBlock:
+                              description: Selects addresses that do not belong to pods.
+                              properties:
+                                cidr:
+                                  description: IP address range in CIDR notation, such as 192.0.2.0/24.
+                                  maxLength: 64
+                                  minLength: 1
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                    rule: isCIDR(self)
+                                except:
+                                  description: Ranges to exclude. They must be within cidr.
+                                  items:
+                                    maxLength: 64
+                                    minLength: 1
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                      rule: isCIDR(self)
+                                  maxItems: 32
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                              required:
+                              - cidr
+                              type: object
+                              x-kubernetes-validations:
+                              - fieldPath: .except
+                                message: must be within cidr
+                                rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
+                                  || cidr(self.cidr).containsCIDR(each))'
+                            namespaceSelector:
+                              description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
+                              properties:
+                                matchExpressions:
+                                  description: Label selector requirements that must all match.
+                                  items:
+                                    description: A label selector requirement.
+                                    properties:
+                                      key:
+                                        description: Label key that the requirement applies to.
+                                        maxLength: 316
+                                        minLength: 1
+                                        pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                        type: string
+                                      operator:
+                                        description: 'Relationship between the key and the values: In, NotIn, Exists
+                                          or DoesNotExist.'
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        type: string
+                                      values:
+                                        description: Label values. Required for In and NotIn. Must be empty for
+                                          Exists and DoesNotExist.
+                                        items:
+                                          maxLength: 63
+                                          pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                          type: string
+                                        maxItems: 32
+                                        type: array
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - fieldPath: .values
+                                      message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                      rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                        > 0)
+                                  maxItems: 16
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                matchLabels:
+                                  additionalProperties:
+                                    maxLength: 63
+                                    pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                    type: string
+                                  description: Label keys and values that must all match.
+                                  maxProperties: 16
+                                  type: object
+                              type: object
+                            podSelector:
+                              description: Selects pods in the EtcdCluster's namespace, or in the namespaces that
+                                namespaceSelector selects.
+                              properties:
+                                matchExpressions:
+                                  description: Label selector requirements that must all match.
+                                  items:
+                                    description: A label selector requirement.
+                                    properties:
+                                      key:
+                                        description: Label key that the requirement applies to.
+                                        maxLength: 316
+                                        minLength: 1
+                                        pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                        type: string
+                                      operator:
+                                        description: 'Relationship between the key and the values: In, NotIn, Exists
+                                          or DoesNotExist.'
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        type: string
+                                      values:
+                                        description: Label values. Required for In and NotIn. Must be empty for
+                                          Exists and DoesNotExist.
+                                        items:
+                                          maxLength: 63
+                                          pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                          type: string
+                                        maxItems: 32
+                                        type: array
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - fieldPath: .values
+                                      message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                      rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                        > 0)
+                                  maxItems: 16
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                matchLabels:
+                                  additionalProperties:
+                                    maxLength: 63
+                                    pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                    type: string
+                                  description: Label keys and values that must all match.
+                                  maxProperties: 16
+                                  type: object
+                              type: object
+                          type: object
+                          x-kubernetes-validations:
+                          - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
+                            rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      transport:
+                        default: TLS
+                        description: TLS presents a server certificate from the client CA. PlainText exposes passwords
+                          and keys to the network between a client and the proxy. The proxy always reaches the members
+                          with mutual TLS.
+                        enum:
+                        - TLS
+                        - PlainText
+                        type: string
+                    type: object
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .passwordLogin.enabled
+                  message: 'must be false while spec.accessControl.enabled is false: etcd would not ask for a password'
+                  rule: self.enabled || !self.passwordLogin.enabled
               allowDowngradeTo:
                 description: 'Consent to downgrade to this minor version, such as "3.6". Set it together with spec.version,
                   and remove it afterward. To cancel the downgrade, set spec.version back.
@@ -3711,18 +3902,30 @@ spec:
                     this field'
                   rule: '!self.startEmptyIfNoBackup || !has(self.from) || !has(self.from.store) || !has(self.from.store.volume)'
               clients:
-                description: 'Applications that each receive a client certificate in a Secret, in this namespace
-                  and in others that opt in.
+                description: 'Applications that each receive a certificate or a password in a Secret, also in other
+                  namespaces that opt in.
 
 
                   Every client can read and write all keys unless spec.accessControl.enabled is true.'
                 items:
-                  description: An application that receives its own client certificate and the connection details
-                    in a Secret.
+                  description: An application that receives its own certificate or password, and the connection
+                    details, in a Secret.
                   properties:
+                    certificateDuration:
+                      description: 'Validity period of this client''s certificate. Defaults to spec.tls.certificateDuration.
+                        Choose a long period for a program that reads its certificate only at startup. No certificate
+                        outlives its CA.
+
+
+                        A new value replaces the certificate at once. With a cert-manager issuer, it applies at
+                        the next renewal, or when you delete the client''s Secret.'
+                      maxLength: 32
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be a duration of at least 10m, such as 43800h. The units are h, m, s and ms
+                        rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('10m')
                     name:
-                      description: 'Name of the client. By default, it is the common name of the certificate, which
-                        etcd uses as the user name.
+                      description: 'Name of the client and of its etcd user. It is the common name of the certificate.
 
 
                         The Secret <cluster>-client-<name> contains ca.crt, tls.crt, tls.key, endpoints (gRPC) and
@@ -3750,15 +3953,38 @@ spec:
                       maxItems: 32
                       type: array
                       x-kubernetes-list-type: set
-                    omitCommonName:
-                      default: false
-                      description: 'If true, the certificate has no common name and identifies no etcd user. Changing
-                        it issues a new certificate.
+                    password:
+                      description: 'If set, the client logs in with a password at the endpoint of spec.accessControl.passwordLogin.
+                        Its Secret has username and password instead of tls.crt and tls.key. With {}, the operator
+                        generates the password.
 
 
-                        With etcd authentication enabled, the JSON gateway accepts only such certificates. The client
-                        must then log in with a user name and password.'
-                      type: boolean
+                        Changing or removing a password causes a rolling restart, which ends the watches that were
+                        opened with it.'
+                      properties:
+                        secretRef:
+                          description: 'Your own Secret with the password. Change it to rotate the password. While
+                            it is missing or invalid, the client keeps its current password.
+
+
+                            If omitted, the operator generates a password unless the Secret <cluster>-client-<name>
+                            has one. To rotate that password, delete that Secret.'
+                          properties:
+                            key:
+                              default: password
+                              description: Key whose value is the password. It must have 1 to 72 bytes of UTF-8.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the object.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                      type: object
                     permissions:
                       description: 'Keys that the client may use while spec.accessControl.enabled is true. The field
                         is then required.
@@ -3796,9 +4022,11 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - fieldPath: .permissions
-                    message: 'must be empty while omitCommonName is true: a certificate without a common name identifies
-                      no etcd user'
-                    rule: '!self.omitCommonName || !has(self.permissions) || size(self.permissions) == 0'
+                    message: must list at least one prefix for a client with a password
+                    rule: '!has(self.password) || has(self.permissions) && size(self.permissions) > 0'
+                  - fieldPath: .certificateDuration
+                    message: 'cannot be set together with password: such a client gets no certificate'
+                    rule: '!has(self.password) || !has(self.certificateDuration)'
                 maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
@@ -4687,7 +4915,7 @@ spec:
                   httpOnClientPort:
                     default: false
                     description: 'Whether members serve HTTP, including the JSON gateway, on port 2379 in addition
-                      to gRPC.
+                      to gRPC. Without client TLS, they always do.
 
 
                       Port 2382 always serves HTTP. Enable this field for HTTP clients that discover members, such
@@ -5482,7 +5710,8 @@ spec:
                           maxLength: 512
                           type: string
                         message:
-                          description: Why the user is refused, or what its deletion waits for.
+                          description: Why the user is refused or lacks its password, or what its deletion waits
+                            for.
                           maxLength: 4096
                           type: string
                         name:
@@ -5490,7 +5719,8 @@ spec:
                           maxLength: 512
                           type: string
                         secretName:
-                          description: Name of the Secret with the certificate, in the namespace of the EtcdCluster.
+                          description: Name of the Secret with the certificate or the password, in the namespace
+                            of the EtcdCluster.
                           maxLength: 512
                           type: string
                         state:
@@ -5842,6 +6072,11 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  passwordLogin:
+                    description: Address for clients that log in with a password. Omitted unless a ready proxy serves
+                      it.
+                    maxLength: 512
+                    type: string
                 type: object
               fences:
                 description: 'IDs of the fences with which a migration has stopped all writes, in hexadecimal.
@@ -6718,8 +6953,10 @@ spec:
         - fieldPath: .spec.clients
           message: must each have permissions while spec.accessControl.enabled is true. For a client whose etcd
             user you manage yourself, set permissions to []
-          rule: '!self.spec.accessControl.enabled || !has(self.spec.clients) || self.spec.clients.all(client, has(client.permissions)
-            || client.omitCommonName)'
+          rule: '!self.spec.accessControl.enabled || !has(self.spec.clients) || self.spec.clients.all(client, has(client.permissions))'
+        - fieldPath: .spec.proxy.enabled
+          message: 'must be true while spec.accessControl.passwordLogin.enabled is true: the proxy serves that endpoint'
+          rule: '!self.spec.accessControl.passwordLogin.enabled || self.spec.proxy.enabled'
         - fieldPath: .spec.version
           message: 'must be at least 3.5.33 while spec.accessControl.enabled is true: clients can bypass permissions
             in older 3.5 releases'

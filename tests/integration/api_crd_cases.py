@@ -164,10 +164,20 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.clients",
         "must each have permissions",
     ),
-    "permissions without a common name": (
-        {"clients": [{"name": "web", "omitCommonName": True, "permissions": [{"prefix": "/", "access": "Read"}]}]},
+    "password without permissions": (
+        {"clients": [{"name": "web", "password": {}, "permissions": []}]},
         "spec.clients[0].permissions",
-        "must be empty while omitCommonName is true",
+        "must list at least one prefix",
+    ),
+    "password logins without access control": (
+        {"accessControl": {"passwordLogin": {"enabled": True}}},
+        "spec.accessControl.passwordLogin.enabled",
+        "etcd would not ask for a password",
+    ),
+    "password logins without the proxy": (
+        {"accessControl": {"enabled": True, "passwordLogin": {"enabled": True}}, "proxy": {"enabled": False}},
+        "spec.proxy.enabled",
+        "the proxy serves that endpoint",
     ),
     "client named ca": ({"clients": [{"name": "ca"}]}, "spec.clients[0].name", "reserved name"),
     "invalid client name": (

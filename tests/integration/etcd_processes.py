@@ -118,6 +118,7 @@ class MemberProcess:
         for port, real in zip((2379, 2380, 2381, 2382), self.ports, strict=True):
             text = text.replace(f"0.0.0.0:{port}", f"127.0.0.1:{real}")
         text = text.replace('"/var/lib/etcd/', f'"{self.folder}/').replace('"/tls/', f'"{tls}/')
+        text = text.replace("=/tls/", f"={tls}/")
         (self.folder / "etcd.yaml").write_text(text)
 
     async def start(self, wrapper: Sequence[str] = ()) -> None:
@@ -262,7 +263,7 @@ def issue_test_certificate(ca: KeyPair, name: str, *, server: bool) -> Any:
     return issue(
         ca,
         common_name=name,
-        dns_names=["*.lab.test", "localhost"] if server else ["root"],
+        dns_names=["*.lab.test", "localhost", "a.ns.svc"] if server else ["root"],
         ip_addresses=["127.0.0.1"] if server else [],
         now=datetime.now(UTC),
         lifetime=timedelta(days=1),

@@ -10,7 +10,7 @@ import os
 import re
 import subprocess
 from base64 import b64encode
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
@@ -21,7 +21,7 @@ from etcd_operator.api.units import Duration
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.resources import haproxy
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, Names
-from integration.etcd_processes import free_ports
+from integration.etcd_processes import MemberProcess, free_ports
 from integration.support import until
 from localcluster.build import artifacts, programs
 from localcluster.build.haproxy import PROGRAM
@@ -37,6 +37,15 @@ class Ports(NamedTuple):
     client: int
     http: int
     metrics: int
+
+
+def listen_on(member: MemberProcess, address: str, ports: Ports) -> None:
+    """Add listeners on the member's own address to its configuration."""
+    file = member.folder / "etcd.yaml"
+    config = file.read_text()
+    for setting, port in zip(("client", "client-http", "metrics"), ports, strict=True):
+        config = re.sub(rf'(listen-{setting}-urls: "(https?)://[^"]+)', rf"\1,\2://{address}:{port}", config)
+    file.write_text(config)
 
 
 def copy_image(folder: Path) -> Path:
@@ -66,6 +75,7 @@ class RunningProxy:
     zone_file: Path
     member_ports: Ports
     ports: Ports = field(default_factory=lambda: Ports(*free_ports(3)))
+    login_port: int = field(default_factory=lambda: free_ports(1)[0])
     _zone_serial: int = 0
 
     @property
@@ -88,13 +98,14 @@ class RunningProxy:
         draft.replace(self.zone_file)
 
     async def route_to(self, *addresses: str) -> None:
-        """Publish these members, and wait until both backends use exactly them."""
+        """Publish these members, and wait until all backends use exactly them."""
         self.publish(addresses)
-        wanted = sorted([(address, "UP") for address in addresses] * len(haproxy.BACKENDS))
 
         async def is_routed() -> bool:
             with contextlib.suppress(aiohttp.ClientConnectionError):
-                servers = [row for row in await self._servers() if not row["status"].startswith("MAINT")]
+                slots = await self._servers()
+                wanted = sorted([(address, "UP") for address in addresses] * len({row["pxname"] for row in slots}))
+                servers = [row for row in slots if not row["status"].startswith("MAINT")]
                 return sorted((row["addr"].partition(":")[0], row["status"]) for row in servers) == wanted
             return False
 
@@ -118,8 +129,10 @@ class RunningProxy:
 
 
 @contextlib.asynccontextmanager
-async def running_proxy(folder: Path, member_ports: Ports, *, accelerated: bool = True) -> AsyncIterator[RunningProxy]:
-    """Yield a proxy without members. It requires root, for `chroot`."""
+async def running_proxy(
+    folder: Path, member_ports: Ports, *, accelerated: bool = True, login: tuple[str, Mapping[str, bytes]] | None = None
+) -> AsyncIterator[RunningProxy]:
+    """Yield a proxy without members. It requires root. `login` is the transport and the Secret for password logins."""
     proxy = RunningProxy(folder / "zone", member_ports)
     proxy.publish(())
     (dns_port,) = free_ports(1)
@@ -128,12 +141,20 @@ async def running_proxy(folder: Path, member_ports: Ports, *, accelerated: bool 
 
     config = haproxy.haproxy_config(NAMES).replace("parse-resolv-conf", f"nameserver dns 127.0.0.1:{dns_port}")
     config = config.replace(f"port {METRICS_PORT}", f"port {member_ports.metrics}")
+    config = config.replace(f"port {HTTP_PORT} ", f"port {member_ports.http} ")
+    config = config.replace(f":{haproxy.LOGIN_PORT}", f":{proxy.login_port}")
     for standard, free in zip((CLIENT_PORT, HTTP_PORT, haproxy.STATS_PORT), proxy.ports, strict=True):
         config = re.sub(rf":{standard}\b", f":{free}", config)
     root = copy_image(folder)
     (root / "haproxy.cfg").write_text(_accelerate(config) if accelerated else config)
     environment = {haproxy.POD_IP: "127.0.0.9", haproxy.POD_IPS: "127.0.0.9", "PATH": os.environ["PATH"]}
     environment |= {haproxy.STATS_USER: "user", haproxy.STATS_PASSWORD: "password"}
+    if login:
+        environment[haproxy.LOGIN_TRANSPORT], secret = login
+        mount = root / haproxy.LOGIN_FOLDER.lstrip("/")
+        mount.mkdir()
+        for key, file in haproxy.LOGIN_FILES.items():
+            (mount / file).write_bytes(secret[key])
 
     commands: list[list[str | Path]] = [
         [programs.coredns(Progress()), "-quiet", "-conf", folder / "Corefile"],

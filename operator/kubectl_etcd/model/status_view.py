@@ -10,12 +10,12 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
-from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, MemberStatus
+from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, CertificateStatus, MemberStatus
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.formats import phase_text, relative, table
-from kubectl_etcd.model.members import has_client_tls
+from kubectl_etcd.model.members import has_client_tls, names_of
 from kubectl_etcd.model.overview import (
     NextStep,
     Overview,
@@ -101,6 +101,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
             yield "Slow disk", Text(f"{member.name}, {member.fsync_latency} per fsync", "yellow")
     if status.endpoints and status.endpoints.client:
         yield "Endpoint", "\n".join((status.endpoints.client, *(status.endpoints.external or ())))
+    if status.endpoints and status.endpoints.password_login:
+        yield "Password login", status.endpoints.password_login
     yield "Database", _database(overview)
     if status.restore and status.restore.phase == "Skipped":
         yield "Initial data", Text(status.restore.message, "yellow")
@@ -179,18 +181,28 @@ def _alarms(overview: Overview) -> Text:
 
 
 def _certificates(overview: Overview) -> Text:
-    """Describe the certificate and the CA that expire first."""
+    """Describe the certificate and the CA that expire first, and then the certificate of each client."""
     cluster = overview.cluster
     parts = []
     for kind in ("Leaf", "CA"):
         entries = [entry for entry in cluster.status.certificates or () if entry.type == kind]
         if first := min(entries, key=lambda entry: entry.not_after, default=None):
-            verb = "expires" if first.not_after > overview.now else "expired"
-            style = "red" if first.renewal_time < overview.now else ""
-            parts.append(Text(f"{first.name} {verb} {relative(first.not_after, overview.now)}", style))
+            parts.append(_expiry(first.name, first, overview.now))
     if not has_client_tls(cluster):
         parts.append(Text("client TLS is disabled"))
-    return Text(", ").join(parts) or _UNKNOWN
+    lines = [Text(", ").join(parts) or _UNKNOWN]
+    for entry in cluster.status.certificates or ():
+        if client := names_of(cluster).client_of_secret(entry.name):
+            # A program that started earlier may still use the previous certificate.
+            start = relative(entry.not_before, overview.now)
+            lines.append(_expiry(f"client {client}", entry, overview.now) + f" (became valid {start})")
+    return Text("\n").join(lines)
+
+
+def _expiry(subject: str, certificate: CertificateStatus, now: datetime) -> Text:
+    verb = "expires" if certificate.not_after > now else "expired"
+    style = "red" if certificate.renewal_time < now else ""
+    return Text(f"{subject} {verb} {relative(certificate.not_after, now)}", style)
 
 
 def _access_control(overview: Overview, status: AccessControlStatus) -> Text:

@@ -106,7 +106,7 @@ def test_cluster_of_the_kamaji_sample_is_accepted_and_has_the_secrets_of_its_dat
     kubectl: Kubectl, created: ClusterFactory
 ) -> None:
     cluster, data_store = yaml.safe_load_all((SAMPLES / "kamaji" / "datastore.yaml").read_text())
-    assert kubectl.read(created(**cluster["spec"]))["spec"]["accessControl"] == {"enabled": True}
+    assert kubectl.read(created(**cluster["spec"]))["spec"]["accessControl"]["enabled"]
     names = Names(**cluster["metadata"], domain="")
     assert data_store["spec"]["endpoints"] == [f"{names.client_host()}:{CLIENT_PORT}"]
     for field, secret in (("certificateAuthority", names.client_ca), ("clientCertificate", names.client_access)):

@@ -18,6 +18,8 @@ from support.merge_patch import merged
 Manifest = dict[str, Any]
 
 VALUES_MARKER = "# values.yaml"
+#: Starts the configuration of another program.
+FOREIGN_MARKER = "# Settings of "
 #: The sample that completes a fragment or a patch of each kind.
 BASES = {
     "etcdcluster": "etcdcluster-minimal.yaml",
@@ -67,7 +69,7 @@ def patched_samples(text: str) -> Iterator[Manifest]:
 
 def documented_manifests(text: str) -> Iterator[Manifest]:
     for example in yaml_examples(text):
-        if not example.startswith(VALUES_MARKER):
+        if not example.startswith((VALUES_MARKER, FOREIGN_MARKER)):
             yield from manifests_in(example)
     yield from patched_samples(text)
 

@@ -10,12 +10,19 @@ import pytest
 from aetcd import rpc
 
 from etcd_operator.clients.etcd import limits
-from etcd_operator.clients.etcd.auth import read_auth_store
+from etcd_operator.clients.etcd.auth import check_password, read_auth_store
 from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.clients.etcd.keyspace import StorageConfig, check_read_access, compare_keyspaces
-from etcd_operator.core.etcd.auth import Access, AuthStore, Permission, changes_to_disable, changes_to_enforce
+from etcd_operator.core.etcd.auth import (
+    Access,
+    AuthStore,
+    PasswordCheck,
+    Permission,
+    changes_to_disable,
+    changes_to_enforce,
+)
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
+from etcd_operator.core.etcd.model import Endpoint, Login, TLSIdentity
 from integration.etcd_processes import VERSIONS, LocalEtcd, issue_test_certificate, local_etcd
 
 pytestmark = pytest.mark.parametrize("version", VERSIONS)
@@ -98,6 +105,32 @@ async def test_status_reveals_every_drift_and_foreign_users_survive_its_correcti
         await enforce(etcd, WEB)
         assert not await may(etcd, endpoint_of(etcd, "web"), "/other"), command
     assert await etcd.client.user_names(root) == {"root", "web", "kamaji"}
+
+
+async def test_password_is_added_changed_and_removed(etcd: LocalEtcd) -> None:
+    root = etcd.endpoint("m0")
+    await enforce(etcd, WEB)
+
+    async def check(password: str) -> PasswordCheck:
+        return await check_password(etcd.client, root, Login(user="web", password=password))
+
+    for password in ("first", "é" * 36, ""):
+        store = replace(await read_store(etcd), passwords={"web": await check(password)})
+        for change in changes_to_enforce(store, WEB, store.roles, {"web": password}):
+            await etcd.client.change_auth(root, change)
+        assert await check(password) is (PasswordCheck.ACCEPTED if password else PasswordCheck.NO_PASSWORD)
+        assert await check("") is not PasswordCheck.ACCEPTED
+        assert await may(etcd, endpoint_of(etcd, "web"), "/web/a")
+
+
+async def test_empty_password_of_root_is_disabled(etcd: LocalEtcd) -> None:
+    root, login = etcd.endpoint("m0"), Login(user="root", password="")
+    await etcd.client._call(root, "Auth", "UserAdd", rpc.AuthUserAddRequest(name="root"), rpc.AuthUserAddResponse, 5.0)
+    await enforce(etcd, {})
+    store = replace(await read_store(etcd), passwords={"root": await check_password(etcd.client, root, login)})
+    (change,) = changes_to_enforce(store, {}, ())
+    await etcd.client.change_auth(root, change)
+    assert await check_password(etcd.client, root, login) is PasswordCheck.REJECTED
 
 
 async def test_reading_changes_no_revision_and_works_without_space(etcd: LocalEtcd) -> None:

@@ -11,17 +11,14 @@ import pytest
 
 from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.clients.etcd.snapshot import snapshot
-from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.pki.issuing import issue
 from integration.clients.test_etcd_handshake import context, untrusted_identity
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, local_etcd
-from support.clients.patroni_leader import hold_leader_key
 
 pytestmark = pytest.mark.parametrize("version", VERSIONS)
 
 CLIENT_PORT_INDEX, HTTP_PORT_INDEX = 0, 3
-LOGIN = {"name": "patroni", "password": "secret"}
 
 
 @pytest.fixture
@@ -54,14 +51,6 @@ def identity(etcd: LocalEtcd, *, common_name: str) -> TLSIdentity:
     return TLSIdentity(ca=secret["ca.crt"], cert=secret["tls.crt"], key=secret["tls.key"])
 
 
-async def enable_auth_with_patroni_user(etcd: LocalEtcd) -> None:
-    await etcd.etcdctl("user", "add", "patroni", f"--new-user-password={LOGIN['password']}")
-    await etcd.etcdctl("role", "add", "patroni")
-    await etcd.etcdctl("role", "grant-permission", "patroni", "--prefix", "readwrite", "/service/")
-    await etcd.etcdctl("user", "grant-role", "patroni", "patroni")
-    await etcd.enable_auth()
-
-
 async def post(url: str, body: dict[str, str], tls: ssl.SSLContext) -> tuple[int, str]:
     """Return the status and the text of the response."""
     async with aiohttp.ClientSession() as session, session.post(url, json=body, ssl=tls) as response:
@@ -82,35 +71,19 @@ async def test_both_ports_serve_http_and_the_operator_still_works(etcd: LocalEtc
     assert {name: result.accepted for name, result in results.items()} == {"trusted": True, "other": False}
 
 
-async def test_with_auth_the_gateway_needs_a_password_and_no_common_name(etcd: LocalEtcd) -> None:
-    await enable_auth_with_patroni_user(etcd)
-    gateway = f"https://{address(etcd, CLIENT_PORT_INDEX)}/v3"
-    named, anonymous = identity(etcd, common_name="patroni"), identity(etcd, common_name="")
-
-    status, text = await post(f"{gateway}/auth/authenticate", LOGIN, context(named, etcd))
+async def test_with_auth_the_gateway_refuses_a_common_name(etcd: LocalEtcd) -> None:
+    await etcd.enable_auth()
+    url = f"https://{address(etcd, CLIENT_PORT_INDEX)}/v3/kv/range"
+    status, text = await post(url, {"key": "aw=="}, context(identity(etcd, common_name="root"), etcd))
     assert (status, "CommonName of client" in text) == (400, True), text
-    status, text = await post(f"{gateway}/auth/authenticate", LOGIN, context(anonymous, etcd))
-    assert (status, '"token"' in text) == (200, True), text
-
-    # The certificate alone grants no access, through the gateway or through gRPC.
-    status, text = await post(f"{gateway}/kv/range", {"key": "L3NlcnZpY2Uv"}, context(anonymous, etcd))
-    assert "user name is empty" in text
-    with pytest.raises(EtcdError, match="denied access"):
-        await etcd.client.get(replace(etcd.endpoint("m0"), tls=anonymous), b"/service/")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("use_proxies", ["false", "true"])
-async def test_patroni_logs_in_with_a_password(etcd: LocalEtcd, use_proxies: str) -> None:
-    await enable_auth_with_patroni_user(etcd)
-    secret = client_secret(etcd, common_name="")
-    # Patroni ignores `username` and `password` if the address is given as `url` or `proxy`.
-    settings = {
-        "host": address(etcd, HTTP_PORT_INDEX),
-        "protocol": "https",
-        "use_proxies": use_proxies,
-        "username": LOGIN["name"],
-        "password": LOGIN["password"],
-    }
-    with hold_leader_key(etcd.folder / "db", secret, settings):
-        assert await etcd.client.get(etcd.endpoint("m0"), b"/service/db/leader") == b"postgres-0"
+async def test_without_tls_the_client_port_serves_both_protocols(tmp_path: Path, version: str) -> None:
+    async with local_etcd(tmp_path, version) as etcd:
+        etcd.identity = None
+        await etcd.bootstrap(1, tls_client=False)
+        await etcd.client.put(etcd.endpoint("m0"), b"k", b"v")
+        for port_index in (CLIENT_PORT_INDEX, HTTP_PORT_INDEX):
+            url = f"http://{address(etcd, port_index)}/v3/kv/range"
+            async with aiohttp.request("POST", url, json={"key": "aw=="}) as response:
+                assert (await response.json())["kvs"][0]["value"] == "dg=="

@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import re
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -16,7 +15,7 @@ from etcd_operator.core.etcd.config import Options
 from etcd_operator.core.etcd.model import Endpoint
 from integration.clients.test_gateway import client_secret
 from integration.etcd_processes import LocalEtcd, MemberProcess, free_ports, local_etcd
-from integration.haproxy_process import MAX_TIMER_SECONDS, Ports, RunningProxy, running_proxy
+from integration.haproxy_process import MAX_TIMER_SECONDS, Ports, RunningProxy, listen_on, running_proxy
 from integration.support import until
 from support.clients.libraries import LIBRARIES, LibraryClient, library_client, write_secret
 from support.clients.library_client import KEY
@@ -70,15 +69,6 @@ class Setup:
             assert await client.send("grant") == "ok"
             await self.proxy.route_to(*ADDRESSES)
             yield client
-
-
-def listen_on(member: MemberProcess, address: str, ports: Ports) -> None:
-    """Add listeners on the member's own address to its configuration."""
-    file = member.folder / "etcd.yaml"
-    config = file.read_text()
-    for setting, port in zip(("client", "client-http", "metrics"), ports, strict=True):
-        config = re.sub(rf'(listen-{setting}-urls: "(https?)://[^"]+)', rf"\1,\2://{address}:{port}", config)
-    file.write_text(config)
 
 
 @pytest.fixture

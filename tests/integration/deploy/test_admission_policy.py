@@ -171,6 +171,8 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
         yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
     yield "Secret b-client", with_cluster_spec(clients=[{"name": "web"}])
+    reader = {"name": "web", "permissions": [{"prefix": "/", "access": "Read"}]}
+    yield "Secret theirs", with_cluster_spec(clients=[{**reader, "password": {"secretRef": THEIRS}}])
     yield "Secret b-client", with_cluster_spec(access={"bindingNamespaces": ["home"]})
     yield "Secret b-client", with_cluster_spec(tls={"sharedWithNamespaces": ["home"]})
     # A new cluster adopts the retained volumes of an earlier one.
@@ -361,6 +363,7 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             ("EtcdCluster", {"accessControl": {"enabled": True}}, {"spec": {"members": 5}}, {"spec": change})
             for change in (
                 {"accessControl": None},
+                {"accessControl": {"passwordLogin": {"enabled": True}}},
                 {"clients": [{"name": "web", "permissions": [{"prefix": "", "access": "Read"}]}]},
             )
         ),

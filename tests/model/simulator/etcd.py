@@ -210,6 +210,8 @@ class Etcd:
         #: The pairs of pods that cannot reach each other.
         self.cut_links: set[frozenset[str]] = set()
         self.is_dns_down = False
+        #: The client address of the member to which each proxy's client address leads.
+        self.proxy_routes: dict[str, str] = {}
         #: The pods that received the leadership on request, in order.
         self.transfers: list[str] = []
         #: The commit history by cluster ID, and all safety violations.
@@ -579,9 +581,8 @@ class Etcd:
 
     def reach(self, endpoint: Endpoint) -> Process:
         """Return the process at the endpoint, or raise `EtcdError` if the connection fails."""
-        process = next(
-            (member for member in self.processes.values() if f"{member.address}:2379" == endpoint.address), None
-        )
+        address = self.proxy_routes.get(endpoint.address, endpoint.address)
+        process = next((member for member in self.processes.values() if f"{member.address}:2379" == address), None)
         if process is None or process.loopback_only:
             raise EtcdError(ErrorKind.REFUSED, "connection refused")
         if process.frozen or not process.has_had_leader:

@@ -13,9 +13,19 @@ from typing import Protocol, TypeVar
 
 from etcd_operator.core.etcd.auth import AuthChange, AuthStatus, Permission
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
-from etcd_operator.core.etcd.model import Alarm, Endpoint, KeyHash, KeyValue, Member, MemberList, MemberReport, Page
+from etcd_operator.core.etcd.model import (
+    Alarm,
+    Endpoint,
+    KeyHash,
+    KeyValue,
+    Login,
+    Member,
+    MemberList,
+    MemberReport,
+    Page,
+)
 from model.simulator.applied import live_puts
-from model.simulator.auth import require_read_access, require_root
+from model.simulator.auth import require_password, require_read_access, require_root
 from model.simulator.etcd import Etcd, Process
 from model.simulator.membership import Change, RaftMembership, is_change, member_id
 from model.simulator.users import Users, log_entry
@@ -179,6 +189,11 @@ class ModelClient:
 
     async def role_permissions(self, endpoint: Endpoint, role: str, **_: float) -> frozenset[Permission]:
         return self._users(endpoint).roles[role]
+
+    async def authenticate(self, endpoint: Endpoint, login: Login) -> str:
+        self._gate.check()
+        require_password(self._leader(self._reach_as_root(endpoint)).data.applied, login)
+        return "token"
 
     async def change_auth(self, endpoint: Endpoint, change: AuthChange, **_: float) -> None:
         def commit() -> None:

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from ipaddress import ip_address
 from typing import Any
 
 from etcd_operator.api.migration import MIGRATION_LABEL
@@ -10,7 +11,8 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import LOG_R
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import RELAY_CONTAINER
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import FINISH_CONTAINER
 from etcd_operator.core.helper.pod import Purpose, task_of
-from etcd_operator.core.kube.names import BOOTSTRAP_GUARD, CERTIFICATES_REFRESHED, Manifest
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import BOOTSTRAP_GUARD, CERTIFICATES_REFRESHED, CLUSTER_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from model.simulator.etcd import Etcd, EtcdExitedError, Process, Volume
@@ -30,6 +32,7 @@ LIVENESS_TIMEOUT = timedelta(seconds=15)
 #: As the message of a crash, this also becomes its reason.
 OOM_KILLED = "OOMKilled"
 ATTACH_ERROR = "Multi-Attach error for volume"
+_PROXY_LABELS = {"app.kubernetes.io/name": "etcd-proxy"}
 _SANDBOX_READY = "PodReadyToStartContainers"
 
 
@@ -146,6 +149,44 @@ class Controllers:
         for pod in self._etcd_pods():
             if not task_of(Pod(pod), Purpose.RELAY):
                 self._probe_readiness(pod)
+        for deployment in self.store.all("Deployment"):
+            if _PROXY_LABELS.items() <= deployment["spec"].get("selector", {}).get("matchLabels", {}).items():
+                self._sync_proxy(deployment)
+
+    def _sync_proxy(self, deployment: Manifest) -> None:
+        """Run one proxy, and replace it once its successor is ready."""
+        template, owner = deployment["spec"]["template"], deployment["metadata"]
+        name = f"{owner['name']}-{digest(template)}"
+        pods = self.store.all("Pod", deployment["spec"]["selector"]["matchLabels"])
+        backends = self.service_backends(f"{owner['labels'][CLUSTER_LABEL]}-members")
+        # The operator opens a real connection to drain a member. A loopback address refuses it at once.
+        address = str(ip_address("127.9.0.0") + int(owner["uid"].rpartition("-")[2]))
+        self.etcd.proxy_routes[f"{address}:2379"] = f"{backends[0].address}:2379" if backends else ""
+        status = {
+            "phase": "Running",
+            "podIP": address,
+            "conditions": [{"type": "Ready", "status": str(bool(backends))}],
+        }
+        current = self.store.get("Pod", name)
+        for pod in pods:
+            if pod is not current and current and is_ready(current):
+                self.store.delete("Pod", pod["metadata"]["name"])
+            elif pod["status"] != status:
+                pod["status"] = status
+                self.store.touch(pod)
+        metadata = {**template["metadata"], "name": name, "namespace": owner["namespace"]}
+        metadata |= {"labels": metadata["labels"] | {RUN_BY: "proxy"}, "ownerReferences": [owner_reference(deployment)]}
+        new = {"kind": "Pod", "metadata": metadata, "spec": template["spec"], "status": {"phase": "Pending"}}
+        if current is None and not is_terminating(deployment) and self._mounts(new) and self.admits(new):
+            self.store.create(new)
+        counts = {
+            "replicas": len(pods),
+            "updatedReplicas": int(bool(current)),
+            "readyReplicas": sum(map(is_ready, pods)),
+        }
+        if deployment.get("status") != (progress := {"observedGeneration": owner["generation"], **counts}):
+            deployment["status"] = progress
+            self.store.touch(deployment)
 
     def _etcd_pods(self) -> list[Manifest]:
         pods = map(Pod, self.store.all("Pod"))
@@ -498,6 +539,8 @@ class Controllers:
         manifest = self.store.get("Service", service)
         pods = self.store.all("Pod", manifest["spec"]["selector"]) if manifest else []
         ready = [pod for pod in pods if {"type": "Ready", "status": "True"} in pod["status"].get("conditions", [])]
+        if ready and _PROXY_LABELS.items() <= (labels := Pod(ready[0]).labels).items():
+            return self.service_backends(f"{labels[CLUSTER_LABEL]}-members")
         return [self.etcd.processes[name] for pod in ready if (name := pod["metadata"]["name"]) in self.etcd.processes]
 
 

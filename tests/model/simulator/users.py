@@ -9,6 +9,9 @@ from dataclasses import dataclass, field, replace
 from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, Access, Action, AuthChange, Permission
 from etcd_operator.core.etcd.errors import error_from
 
+#: A change to the empty password stores an empty hash, which matches no password.
+UNUSABLE_PASSWORD = "\0"
+
 
 @dataclass(frozen=True)
 class Users:
@@ -17,6 +20,8 @@ class Users:
     users: Mapping[str, frozenset[str]] = field(default_factory=dict)
     roles: Mapping[str, frozenset[Permission]] = field(default_factory=dict)
     revision: int = 1
+    #: Omits the users that were created without a password.
+    passwords: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def owner_roles(self) -> frozenset[str]:
@@ -44,6 +49,7 @@ class Users:
         is_valid = {
             Action.ADD_USER: not has_user,
             Action.DELETE_USER: has_user,
+            Action.CHANGE_PASSWORD: has_user,
             Action.GRANT_ROLE: has_user and (has_role or change.role == "root"),
             Action.REVOKE_ROLE: change.role in self.users.get(change.user, ()),
             Action.ADD_ROLE: not has_role,
@@ -56,12 +62,18 @@ class Users:
     def after(self, words: list[str]) -> "Users":
         """Return the state after the change in a log entry."""
         method, user, role, *rest = words
-        users, roles = dict(self.users), dict(self.roles)
+        users, roles, passwords = dict(self.users), dict(self.roles), dict(self.passwords)
         match action := Action(method):
             case Action.ADD_USER:
                 users[user] = frozenset()
+                if rest:
+                    passwords[user] = bytes.fromhex(rest[0]).decode()
+            case Action.CHANGE_PASSWORD:
+                if user in passwords:  # etcd reports success either way.
+                    passwords[user] = bytes.fromhex(rest[0]).decode() if rest else UNUSABLE_PASSWORD
             case Action.DELETE_USER:
                 del users[user]
+                passwords.pop(user, None)
             case Action.GRANT_ROLE:
                 users[user] |= {role}
             case Action.REVOKE_ROLE:
@@ -75,7 +87,7 @@ class Users:
                 permission = Permission(bytes.fromhex(rest[0]), bytes.fromhex(rest[1]), Access[rest[2]])
                 others = frozenset(item for item in roles[role] if not item.has_range_of(permission))
                 roles[role] = others | {permission} if action is Action.GRANT_PERMISSION else others
-        return Users(users, roles, self.revision + 1)
+        return Users(users, roles, self.revision + 1, passwords)
 
 
 def log_entry(change: AuthChange) -> str:
@@ -83,4 +95,5 @@ def log_entry(change: AuthChange) -> str:
         return f"auth {change.action.name.lower()}"
     item = change.permission
     permission = (item.key.hex(), item.range_end.hex(), item.access.name) if item else ()
-    return " ".join(("users", change.action.value, change.user, change.role, *permission))
+    password = (change.password.encode().hex(),) if change.password else ()
+    return " ".join(("users", change.action.value, change.user, change.role, *permission, *password))

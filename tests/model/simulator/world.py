@@ -22,6 +22,7 @@ from etcd_operator.core.kube.names import (
     REPLACE_VOLUME,
     TEMPLATE_HASH,
     Manifest,
+    proxy_selector,
 )
 from model.simulator.advice import messages_of, names_next_step
 from model.simulator.etcd import Data, Etcd, Volume
@@ -127,10 +128,9 @@ class World:
         return False
 
     def apply(self, spec: EtcdClusterSpec) -> None:
-        """Create or update the EtcdCluster. The proxy is disabled because etcd does not depend on it."""
-        full = spec.model_copy(update={"proxy": ProxySpec(enabled=False)}).model_dump(
-            by_alias=True, exclude_none=True, mode="json"
-        )
+        """Create or update the EtcdCluster. etcd does not depend on the proxy, so only `replicas: 1` enables it."""
+        proxy = spec.proxy if spec.proxy.replicas == 1 else ProxySpec(enabled=False)
+        full = spec.model_copy(update={"proxy": proxy}).model_dump(by_alias=True, exclude_none=True, mode="json")
         if (live := self.cluster) is not None:
             metadata = live["metadata"]
             if full != live["spec"]:
@@ -140,6 +140,10 @@ class World:
             return
         manifest = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdCluster", "spec": full}
         self.store.create({**manifest, "metadata": {"name": "a", "namespace": self.namespace}})
+
+    def _pods_without_proxies(self) -> list[Manifest]:
+        proxies = self.store.all("Pod", proxy_selector("a"))
+        return [pod for pod in self.store.all("Pod") if pod not in proxies]
 
     @property
     def cluster(self) -> Manifest | None:
@@ -624,7 +628,7 @@ class World:
             return f"not available: {conditions}"
         if status.get("clusterID") != self.cluster_id:
             return f"status.clusterID is {status.get('clusterID')}, not {self.cluster_id}"
-        ready = [pod for pod in self.store.all("Pod") if not is_terminating(pod)]
+        ready = [pod for pod in self._pods_without_proxies() if not is_terminating(pod)]
         if not len(ready) == status.get("readyMembers") == self.size:
             return f"{len(ready)} pods, {status.get('readyMembers')} ready, of {self.size}"
         if self.restore.get("phase") not in (None, "Completed", "Failed", "RolledBack", "Skipped"):
@@ -657,7 +661,7 @@ class World:
     def _member_problem(self) -> str | None:
         """Describe how the members and their configuration differ from the spec."""
         desired = {f"a-{ordinal}" for ordinal in range(self.spec.members)}
-        membership, pods = self.membership, {pod["metadata"]["name"] for pod in self.store.all("Pod")}
+        membership, pods = self.membership, {pod["metadata"]["name"] for pod in self._pods_without_proxies()}
         names = {member.name for member in membership.members.values()}
         if names != desired or membership.learners:
             return f"etcd has the members {sorted(names)}, {len(membership.learners)} of them learners"
@@ -671,7 +675,7 @@ class World:
         runs = {(process.version, process.snapshot_count) for process in self.etcd.processes.values()}
         if runs != {(self.spec.version, self.spec.options.snapshot_count)}:
             return f"members run versions, and save snapshots after so many entries: {runs}"
-        revisions = {annotations(pod).get(TEMPLATE_HASH) for pod in self.store.all("Pod")}
+        revisions = {annotations(pod).get(TEMPLATE_HASH) for pod in self._pods_without_proxies()}
         if revisions != {record_fields(self.store.get("ConfigMap", "a-config")).get("revision")}:
             return f"pods are of the revisions {revisions}"
         return None

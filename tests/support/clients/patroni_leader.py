@@ -29,8 +29,9 @@ def hold_leader_key(
     """
     folder.mkdir()
     for setting, key in (("cacert", "ca.crt"), ("cert", "tls.crt"), ("key", "tls.key")):
-        (folder / key).write_bytes(secret[key])
-        settings = {**settings, setting: str(folder / key)}
+        if key in secret:
+            (folder / key).write_bytes(secret[key])
+            settings = {**settings, setting: str(folder / key)}
     environment = {
         "PATH": os.environ["PATH"],
         "PYTHONPATH": str(programs.patroni(Progress())),

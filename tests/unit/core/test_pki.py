@@ -202,3 +202,9 @@ def test_provided_ed25519_ca_can_sign() -> None:
         key_pem=key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
     )
     assert signed_by(leaf(ca).cert_pem, ca.cert_pem)
+
+
+def test_ca_key_suits_kamaji_and_a_client_key_suits_java() -> None:
+    leaf = issue(TEST_CA, common_name="web", now=NOW, lifetime=MONTH, server=False, client=True)
+    assert TEST_CA.key_pem.startswith(b"-----BEGIN EC PRIVATE KEY")
+    assert leaf.key_pem.startswith(b"-----BEGIN PRIVATE KEY")

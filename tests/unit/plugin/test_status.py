@@ -69,6 +69,11 @@ def test_access_control_lists_each_user_with_its_remedy() -> None:
     assert "binding blue/api, Refused: The prefix is taken." in text
 
 
+def test_status_shows_the_expiry_of_each_client() -> None:
+    text = show(cluster=cluster(certificates=[certificate("a-client-dns", issued=-30, expires=60)]))
+    assert "client dns expires in 60d (became valid 30d ago)" in text
+
+
 def test_healthy_cluster() -> None:
     assert show().splitlines() == [
         "EtcdCluster team/a: Ready",

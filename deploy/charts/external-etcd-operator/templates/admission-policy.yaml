@@ -145,6 +145,13 @@ spec:
     expression: >-
       variables.cluster.?clients.orValue([]) != variables.oldCluster.?clients.orValue([])
       || variables.cluster.?accessControl.?enabled.orValue(false) != variables.oldCluster.?accessControl.?enabled.orValue(false)
+      || variables.cluster.?accessControl.?passwordLogin.?enabled.orValue(false)
+      && variables.cluster.?accessControl.?passwordLogin != variables.oldCluster.?accessControl.?passwordLogin
+  # The operator copies a password to the client's Secrets, so every change of such a client uses the source.
+  - name: passwordClients
+    expression: >-
+      variables.cluster.?clients.orValue([]).filter(client, client.?password.?secretRef.hasValue()
+      && !(client in variables.oldCluster.?clients.orValue([])))
   - name: discardsData
     expression: >-
       size({{ include $changed (list "cluster" "recovery.forceFrom") }}) > 0
@@ -187,6 +194,7 @@ spec:
       + variables.backends.map(backend, has(backend.credentialsRef), backend.credentialsRef)
       + variables.backends.map(backend, has(backend.caRef), backend.caRef)
       + variables.encryption.map(keys, has(keys.identityRef), keys.identityRef)
+      + variables.passwordClients.map(client, client.password.secretRef)
       + variables.kubeadmTargets.map(target, target.kubeconfigRef)
       + variables.migrations.map(spec, has(spec.source.tlsRef), spec.source.tlsRef)
       + variables.migrations.map(spec, has(spec.source.passwordRef), spec.source.passwordRef)
@@ -240,9 +248,11 @@ spec:
       'These issuers are not allowed: ' + variables.issuers.join(', ') + '. Use an Issuer in a namespace in which you may'
       + ' create CertificateRequests, or ask an administrator to add them to admissionPolicy.issuers.'
     reason: Forbidden
-  # A valid object has fewer references. This keeps any others from going unchecked.
-  - expression: size(variables.secrets) <= {{ $maxSecrets }}
-    message: One request may add at most {{ $maxSecrets }} references to Secrets. Remove some of them.
+  # Only the passwords of many clients exceed the limit. This keeps them from going unchecked.
+  - expression: >-
+      size(variables.secrets) <= {{ $maxSecrets }}
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
+    message: One request may add at most {{ $maxSecrets }} references to Secrets, unless you may get all Secrets in the namespace.
     reason: Forbidden
   {{- range $index := until $maxSecrets }}
   - expression: >-

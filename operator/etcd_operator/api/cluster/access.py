@@ -4,8 +4,10 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field, WithJsonSchema
 
-from etcd_operator.api.base import ATOMIC, BY_NAME, CIDR, SET, ApiModel, Rule
+from etcd_operator.api.base import ATOMIC, BY_NAME, CIDR, SET, ApiModel, LocalObjectReference, Rule
+from etcd_operator.api.cel import min_duration
 from etcd_operator.api.limits import LongText, ShortText, Truncated
+from etcd_operator.api.units import Duration
 
 #: Kubernetes syntax for label keys and values.
 _LABEL_KEY_PATTERN = "^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$"
@@ -86,6 +88,8 @@ class NetworkPolicyPeer(ApiModel):
     """Selects addresses that do not belong to pods."""
 
 
+_PEERS = Annotated[tuple[NetworkPolicyPeer, ...], Field(max_length=32, json_schema_extra=ATOMIC)]
+
 #: A DNS label, for RE2.
 _DNS_LABEL_PATTERN = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
 #: Common names in the operator's certificates, and "ca", which would collide with the Secret `<cluster>-client-ca`.
@@ -111,14 +115,38 @@ class KeyPermission(ApiModel):
     """Read allows reading and watching the keys. ReadWrite also allows writing and deleting them."""
 
 
+class PasswordReference(LocalObjectReference):
+    """A key of a Secret in the same namespace."""
+
+    key: Annotated[str, Field(min_length=1, max_length=253)] = "password"
+    """Key whose value is the password. It must have 1 to 72 bytes of UTF-8."""
+
+
+class ClientPassword(ApiModel):
+    """Source of a client's password."""
+
+    secret_ref: PasswordReference | None = None
+    """Your own Secret with the password. Change it to rotate the password. While it is missing or invalid, the client
+    keeps its current password.
+
+    If omitted, the operator generates a password unless the Secret <cluster>-client-<name> has one. To rotate that
+    password, delete that Secret.
+    """
+
+
 class ClientAccess(ApiModel):
-    """An application that receives its own client certificate and the connection details in a Secret."""
+    """An application that receives its own certificate or password, and the connection details, in a Secret."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            "!self.omitCommonName || !has(self.permissions) || size(self.permissions) == 0",
-            "must be empty while omitCommonName is true: a certificate without a common name identifies no etcd user",
+            "!has(self.password) || has(self.permissions) && size(self.permissions) > 0",
+            "must list at least one prefix for a client with a password",
             field_path=".permissions",
+        ),
+        Rule(
+            "!has(self.password) || !has(self.certificateDuration)",
+            "cannot be set together with password: such a client gets no certificate",
+            field_path=".certificateDuration",
         ),
     )
 
@@ -134,16 +162,23 @@ class ClientAccess(ApiModel):
             f"must not be a reserved name ({', '.join(RESERVED_CLIENTS)})",
         ),
     ]
-    """Name of the client. By default, it is the common name of the certificate, which etcd uses as the user name.
+    """Name of the client and of its etcd user. It is the common name of the certificate.
 
     The Secret <cluster>-client-<name> contains ca.crt, tls.crt, tls.key, endpoints (gRPC) and http-endpoints (JSON
     gateway). It is renewed automatically.
     """
-    omit_common_name: bool = False
-    """If true, the certificate has no common name and identifies no etcd user. Changing it issues a new certificate.
+    certificate_duration: Annotated[Duration, min_duration("10m", "43800h")] | None = None
+    """Validity period of this client's certificate. Defaults to spec.tls.certificateDuration. Choose a long period for
+    a program that reads its certificate only at startup. No certificate outlives its CA.
 
-    With etcd authentication enabled, the JSON gateway accepts only such certificates. The client must then log in
-    with a user name and password.
+    A new value replaces the certificate at once. With a cert-manager issuer, it applies at the next renewal, or when
+    you delete the client's Secret.
+    """
+    password: ClientPassword | None = None
+    """If set, the client logs in with a password at the endpoint of spec.accessControl.passwordLogin. Its Secret has
+    username and password instead of tls.crt and tls.key. With {}, the operator generates the password.
+
+    Changing or removing a password causes a rolling restart, which ends the watches that were opened with it.
     """
     namespaces: Annotated[tuple[NamespaceName, ...], Field(max_length=32, json_schema_extra=SET)] = ()
     """Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
@@ -164,8 +199,36 @@ class ClientAccess(ApiModel):
     """
 
 
+class PasswordLogin(ApiModel):
+    """An endpoint at the proxy for clients that have a password and no certificate."""
+
+    enabled: bool = False
+    """If true, the Service <cluster>-login serves gRPC and the JSON gateway on port 2379. Every etcd user that has a
+    password can log in there. The endpoint accepts connections only while etcd confirms that authentication is enabled.
+
+    A change restarts the proxies, and the members one at a time. While it is true, the members issue JSON Web Tokens,
+    which stay valid across restarts. They expire after 10 minutes, or after auth-token-ttl in spec.options.extra.
+    """
+    transport: Literal["TLS", "PlainText"] = "TLS"
+    """TLS presents a server certificate from the client CA. PlainText exposes passwords and keys to the network between
+    a client and the proxy. The proxy always reaches the members with mutual TLS.
+    """
+    from_: Annotated[_PEERS, Field(alias="from")] = ()
+    """Sources that the NetworkPolicy admits to this endpoint. It always admits the pods of this namespace that have the
+    label externaletcd.io/client-of=<cluster>. spec.access.from does not apply.
+    """
+
+
 class AccessControlSpec(ApiModel):
     """etcd users and roles that the operator manages."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "self.enabled || !self.passwordLogin.enabled",
+            "must be false while spec.accessControl.enabled is false: etcd would not ask for a password",
+            field_path=".passwordLogin.enabled",
+        ),
+    )
 
     enabled: bool = False
     """If true, the operator enables etcd's authentication. Each entry of spec.clients is limited to its permissions,
@@ -175,6 +238,8 @@ class AccessControlSpec(ApiModel):
     rolling restart of the members and of bound API servers. Users that the operator did not create are not changed.
     Setting it back to false disables authentication, unless that was already enabled before.
     """
+    password_login: PasswordLogin = Field(default_factory=PasswordLogin)
+    """An endpoint at the proxy for clients that have a password and no certificate."""
 
 
 AccessControlPhase = Literal["Pending", "Revoking", "Enforced", "Disabling", "Unknown"]
@@ -189,14 +254,14 @@ class UserStatus(ApiModel):
     binding: ShortText | None = None
     """The ApiServerBinding as namespace/name. Omitted for an entry of spec.clients."""
     secret_name: ShortText | None = None
-    """Name of the Secret with the certificate, in the namespace of the EtcdCluster."""
+    """Name of the Secret with the certificate or the password, in the namespace of the EtcdCluster."""
     state: UserState
     """Pending: the user or its Secret is being written. Applied: both are up to date. Refused: see message.
     Retained: the binding was deleted, and its API server keeps access until you delete the Secret.
     Deleting: the user is no longer requested, but still has access. Unknown: etcd's users cannot be read.
     """
     message: LongText | None = None
-    """Why the user is refused, or what its deletion waits for."""
+    """Why the user is refused or lacks its password, or what its deletion waits for."""
 
 
 class PrefixOwner(ApiModel):
@@ -220,9 +285,6 @@ class AccessControlStatus(ApiModel):
     """Whether authentication is enabled in etcd. Omitted if unknown."""
     users: Annotated[tuple[UserStatus, ...], Truncated(512), Field(json_schema_extra=BY_NAME)] = ()
     """The users that the spec and the ApiServerBindings request, and those that the operator has yet to delete."""
-
-
-_PEERS = Annotated[tuple[NetworkPolicyPeer, ...], Field(max_length=32, json_schema_extra=ATOMIC)]
 
 
 class AccessSpec(ApiModel):

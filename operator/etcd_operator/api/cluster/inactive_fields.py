@@ -25,13 +25,21 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
     if not spec.proxy.enabled:
         yield "spec.proxy.enabled is false", ("proxy",)
     if spec.access.network_policy == "Disabled":
-        yield "spec.access.networkPolicy is Disabled", ("access.from", "access.metricsFrom", "access.backupsTo")
+        peers = ("access.from", "access.metricsFrom", "access.backupsTo", "accessControl.passwordLogin.from")
+        yield "spec.access.networkPolicy is Disabled", peers
+    if not spec.access_control.password_login.enabled:
+        yield "spec.accessControl.passwordLogin.enabled is false", ("accessControl.passwordLogin",)
     if spec.storage.medium == "Memory":
         yield "spec.storage.medium is Memory", ("storage.storageClassName", "healing.oldDataRetention")
     if spec.tls.client.mode == "Disabled":
         yield (
             "spec.tls.client.mode is Disabled",
-            ("tls.client.extraSANs", "tls.client.rotationGracePeriod", "tls.client.bindingTimeout"),
+            (
+                "tls.client.extraSANs",
+                "tls.client.rotationGracePeriod",
+                "tls.client.bindingTimeout",
+                "options.httpOnClientPort",
+            ),
         )
     if tls_modes == {"Disabled"}:
         options = (f"options.extra.{key}" for key in ("cipher-suites", "tls-min-version", "tls-max-version"))

@@ -173,7 +173,8 @@ class EtcdOptions(ApiModel):
     auto_compaction: AutoCompaction = Field(default_factory=AutoCompaction)
     """Automatic compaction of the key history. The default does not affect a kube-apiserver that compacts by itself."""
     http_on_client_port: bool = False
-    """Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC.
+    """Whether members serve HTTP, including the JSON gateway, on port 2379 in addition to gRPC. Without client TLS,
+    they always do.
 
     Port 2382 always serves HTTP. Enable this field for HTTP clients that discover members, such as Patroni, because
     members advertise port 2379. With TLS, gRPC then goes through etcd's HTTP server, where heavy reads can delay

@@ -72,11 +72,15 @@ def _access_control_rules() -> Iterator[Rule]:
         field_path=".spec.accessControl.enabled",
     )
     yield Rule(
-        f"{is_off} || !has(self.spec.clients)"
-        " || self.spec.clients.all(client, has(client.permissions) || client.omitCommonName)",
+        f"{is_off} || !has(self.spec.clients) || self.spec.clients.all(client, has(client.permissions))",
         "must each have permissions while spec.accessControl.enabled is true. For a client whose etcd user you manage "
         "yourself, set permissions to []",
         field_path=".spec.clients",
+    )
+    yield Rule(
+        "!self.spec.accessControl.passwordLogin.enabled || self.spec.proxy.enabled",
+        "must be true while spec.accessControl.passwordLogin.enabled is true: the proxy serves that endpoint",
+        field_path=".spec.proxy.enabled",
     )
     for (major, minor), minimum in MIN_ACCESS_CONTROL_VERSIONS.items():
         yield Rule(
@@ -240,7 +244,7 @@ class EtcdClusterSpec(ApiModel):
     access: AccessSpec = Field(default_factory=AccessSpec)
     """Network access to the cluster."""
     clients: Annotated[tuple[ClientAccess, ...], Field(max_length=32, json_schema_extra=BY_NAME)] = ()
-    """Applications that each receive a client certificate in a Secret, in this namespace and in others that opt in.
+    """Applications that each receive a certificate or a password in a Secret, also in other namespaces that opt in.
 
     Every client can read and write all keys unless spec.accessControl.enabled is true.
     """
@@ -286,6 +290,11 @@ class EtcdClusterSpec(ApiModel):
     def stops_when_unused(self) -> bool:
         """Whether the members must stop as soon as no API server or backup uses them."""
         return self.hibernation == "Enabled"
+
+    @property
+    def signs_tokens(self) -> bool:
+        """Whether members with this spec have the operator's key for JSON Web Tokens."""
+        return self.access_control.password_login.enabled
 
     @property
     def defragments_automatically(self) -> bool:

@@ -92,6 +92,8 @@ class Endpoints(ApiModel):
     """The client address of each member."""
     external: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] | None = None
     """Addresses outside the Kubernetes cluster: up to three nodes, or a load balancer. See spec.proxy.service."""
+    password_login: ShortText | None = None
+    """Address for clients that log in with a password. Omitted unless a ready proxy serves it."""
 
 
 class CertificateStatus(ApiModel):

@@ -6,9 +6,17 @@ from typing import TypeVar
 
 from etcd_operator.clients.etcd import limits
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, ROLE_PREFIX, AuthStatus, AuthStore, Permission, role_of
+from etcd_operator.core.etcd.auth import (
+    OWNER_ROLE_PREFIX,
+    ROLE_PREFIX,
+    AuthStatus,
+    AuthStore,
+    PasswordCheck,
+    Permission,
+    role_of,
+)
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import ROOT_USER, Endpoint
+from etcd_operator.core.etcd.model import ROOT_USER, Endpoint, Login
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -62,6 +70,19 @@ async def read_auth_store(
             )
     except TimeoutError:
         raise EtcdError(ErrorKind.TIMEOUT, "reading the users and roles timed out") from None
+
+
+async def check_password(client: EtcdClient, endpoint: Endpoint, login: Login) -> PasswordCheck:
+    """Try to log in as an existing user. Raises `EtcdError` if the result is unknown, as without authentication."""
+    try:
+        await client.authenticate(endpoint, login)
+    except EtcdError as error:
+        if "no password user" in error.detail:
+            return PasswordCheck.NO_PASSWORD
+        if "invalid user ID or password" in error.detail:
+            return PasswordCheck.REJECTED
+        raise
+    return PasswordCheck.ACCEPTED
 
 
 async def read_each(read: Callable[[K], Awaitable[T]], names: Sequence[K]) -> dict[K, T]:

@@ -641,7 +641,10 @@ def _auth_request(change: AuthChange) -> Any:
     keys = {"key": permission.key, "range_end": permission.range_end} if permission else {}
     access = {"permType": int(permission.access)} if permission else {}
     requests = {
-        Action.ADD_USER: rpc.AuthUserAddRequest(name=user, options=rpc.UserAddOptions(no_password=True)),
+        Action.ADD_USER: rpc.AuthUserAddRequest(
+            name=user, password=change.password, options=rpc.UserAddOptions(no_password=not change.password)
+        ),
+        Action.CHANGE_PASSWORD: rpc.AuthUserChangePasswordRequest(name=user, password=change.password),
         Action.DELETE_USER: rpc.AuthUserDeleteRequest(name=user),
         Action.GRANT_ROLE: rpc.AuthUserGrantRoleRequest(user=user, role=role),
         Action.REVOKE_ROLE: rpc.AuthUserRevokeRoleRequest(name=user, role=role),

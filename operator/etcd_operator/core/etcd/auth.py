@@ -1,13 +1,14 @@
 """etcd's users and roles as plain values, and the requests that bring them to a desired state.
 
-Each etcd user that the operator creates has one role and no password. Except for root, the name of that role is
-`ROLE_PREFIX` followed by the user's name.
+Each etcd user that the operator creates has one role. Except for root, the name of that role is `ROLE_PREFIX`
+followed by the user's name.
 Source for the behavior of the requests: server/auth/store.go, which is the same in etcd 3.5 to 3.7.
 """
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from enum import Enum, IntEnum
+from enum import Enum, IntEnum, auto
+from types import MappingProxyType
 
 from etcd_operator.core.etcd.model import ROOT_USER
 
@@ -20,6 +21,8 @@ ROOT_ROLE = "root"
 _UNBOUNDED = b"\0"
 #: A role's name is a key in etcd's database (MaxKeySize in bbolt).
 _MAX_ROLE_BYTES = 32768
+#: The limit of bcrypt, with which etcd hashes passwords.
+MAX_PASSWORD_BYTES = 72
 
 
 class Access(IntEnum):
@@ -67,6 +70,14 @@ class AuthStatus:
     revision: int
 
 
+class PasswordCheck(Enum):
+    """The result of a login. etcd has no other way to tell whether a user has a password."""
+
+    ACCEPTED = auto()
+    REJECTED = auto()
+    NO_PASSWORD = auto()
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AuthStore:
     """The part of etcd's users and roles that concerns the operator.
@@ -75,12 +86,15 @@ class AuthStore:
         users: The roles of root, and of the existing users that the operator manages or is asked to manage.
         roles: The permissions of the operator's roles, by the name of their user.
         owner_roles: The names of the roles that start with `OWNER_ROLE_PREFIX`.
+        passwords: By client, the result of a login with the password in its Secret. For root, that of a login with
+            the empty password. There are no results without authentication.
     """
 
     status: AuthStatus
     users: Mapping[str, frozenset[str]] = field(default_factory=dict)
     roles: Mapping[str, frozenset[Permission]] = field(default_factory=dict)
     owner_roles: frozenset[str] = frozenset()
+    passwords: Mapping[str, PasswordCheck] = field(default_factory=dict)
 
 
 class Action(Enum):
@@ -88,6 +102,7 @@ class Action(Enum):
 
     ADD_USER = "UserAdd"
     DELETE_USER = "UserDelete"
+    CHANGE_PASSWORD = "UserChangePassword"
     GRANT_ROLE = "UserGrantRole"
     REVOKE_ROLE = "UserRevokeRole"
     ADD_ROLE = "RoleAdd"
@@ -111,6 +126,18 @@ class AuthChange:
     role: str = ""
     permission: Permission | None = None
     ends_reads: bool = False
+    #: "" means that the user cannot log in with any password.
+    password: str = field(default="", repr=False)
+
+
+def parse_password(value: bytes) -> str | None:
+    """Return a Secret's value as a password, or None if it is blank or etcd would not accept it."""
+    if len(value) > MAX_PASSWORD_BYTES or not value.strip():
+        return None
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return None
 
 
 def role_of(user: str) -> str:
@@ -134,20 +161,26 @@ def split_owner_role(role: str) -> tuple[str, str]:
 
 
 def changes_to_enforce(
-    store: AuthStore, wanted: Mapping[str, frozenset[Permission]], owned: Collection[str]
+    store: AuthStore,
+    wanted: Mapping[str, frozenset[Permission]],
+    owned: Collection[str],
+    passwords: Mapping[str, str | None] = MappingProxyType({}),
 ) -> list[AuthChange]:
     """Return the requests that create the `wanted` users, delete the other `owned` ones, and enable authentication.
 
     `owned` names the users that the operator manages. The requests must be sent in order. Authentication is enabled
-    last, so that no wanted user is denied access in between.
+    last, so that no wanted user is denied access in between. See `user_changes` for the values of `passwords`.
     """
     changes = [change for user in sorted(owned) if user not in wanted for change in _deletions(store, user)]
     for user in sorted(wanted):
-        changes += user_changes(store, user, wanted[user])
+        changes += user_changes(store, user, wanted[user], passwords.get(user, ""))
     if ROOT_USER not in store.users:
         changes.append(AuthChange(Action.ADD_USER, ROOT_USER))
     if ROOT_ROLE not in store.users.get(ROOT_USER, ()):
         changes.append(AuthChange(Action.GRANT_ROLE, ROOT_USER, ROOT_ROLE))
+    if store.passwords.get(ROOT_USER) is PasswordCheck.ACCEPTED:
+        # An etcd that required certificates can have an empty root password unnoticed.
+        changes.append(AuthChange(Action.CHANGE_PASSWORD, ROOT_USER, ends_reads=True))
     if not store.status.enabled:
         changes.append(AuthChange(Action.ENABLE, ends_reads=True))
     return changes
@@ -159,17 +192,23 @@ def changes_to_disable(store: AuthStore, owned: Collection[str]) -> list[AuthCha
     return changes + [change for user in sorted(owned) for change in _deletions(store, user)]
 
 
-def user_changes(store: AuthStore, user: str, wanted: frozenset[Permission]) -> Iterator[AuthChange]:
-    """Yield the requests that give a user exactly these permissions. Grants come first, so that access has no gap."""
+def user_changes(
+    store: AuthStore, user: str, wanted: frozenset[Permission], password: str | None = ""
+) -> Iterator[AuthChange]:
+    """Yield the requests that give a user exactly these permissions. Grants come first, so that access has no gap.
+
+    `password` is "" for a user without one. None leaves the password of an existing user unchanged.
+    """
     role, live = role_of(user), store.roles.get(user, frozenset())
     if user not in store.roles:
         yield AuthChange(Action.ADD_ROLE, user, role)
     granted = sorted(wanted - live)
     for permission in granted:
         yield AuthChange(Action.GRANT_PERMISSION, user, role, permission)
-    if user not in store.users:
-        yield AuthChange(Action.ADD_USER, user)
-    roles = store.users.get(user, frozenset())
+    account = _account_changes(store, user, password)
+    yield from account
+    is_new = any(change.action is Action.ADD_USER for change in account)
+    roles = frozenset() if is_new else store.users[user]
     if role not in roles:
         yield AuthChange(Action.GRANT_ROLE, user, role)
     for permission in sorted(live - wanted):
@@ -179,6 +218,23 @@ def user_changes(store: AuthStore, user: str, wanted: frozenset[Permission]) -> 
             yield AuthChange(Action.REVOKE_PERMISSION, user, role, permission, ends_reads)
     for other_role in sorted(roles - {role}):
         yield AuthChange(Action.REVOKE_ROLE, user, other_role, ends_reads=True)
+
+
+def _account_changes(store: AuthStore, user: str, password: str | None) -> list[AuthChange]:
+    """Create the user or correct its password. Whether a user has a password is fixed when it is created."""
+    creation = AuthChange(Action.ADD_USER, user, password=password or "")
+    if user not in store.users:
+        return [creation]
+    check = store.passwords.get(user)
+    if password is None or check is None:
+        return []
+    has_password = check is not PasswordCheck.NO_PASSWORD
+    if has_password != bool(password):
+        has_other_roles = bool(store.users[user] - {role_of(user)})
+        return [AuthChange(Action.DELETE_USER, user, ends_reads=has_password or has_other_roles), creation]
+    if check is PasswordCheck.REJECTED:
+        return [AuthChange(Action.CHANGE_PASSWORD, user, ends_reads=True, password=password)]
+    return []
 
 
 def _deletions(store: AuthStore, user: str) -> Iterator[AuthChange]:

@@ -22,6 +22,9 @@ from etcd_operator.core.etcd.options import (
 CLIENT_PORT, PEER_PORT, METRICS_PORT, HTTP_PORT = 2379, 2380, 2381, 2382
 
 TLS_ROOT = "/tls"
+#: The folder and the name of the key that signs JSON Web Tokens.
+TOKEN_KEY_FOLDER, TOKEN_KEY_FILE = f"{TLS_ROOT}/token", "key.pem"
+DEFAULT_TOKEN_SECONDS = 600
 
 #: Must be the same for all members and never change. Each member checks it when it applies a membership change, so
 #: different values make members diverge. This value allows scaling from one member to seven at once.
@@ -68,6 +71,7 @@ class Options:
     auto_compaction_mode: str | None = None
     auto_compaction_retention: str | None = None
     http_on_client_port: bool = False
+    signs_tokens: bool = False
     extra: Mapping[str, Any] = field(default_factory=dict)
 
 
@@ -122,6 +126,7 @@ def member_settings(
         **_urls(peer_url, client_url, options, tls_peer=tls_peer, tls_client=tls_client),
         "strict-reconfig-check": True,
         **_security(version, peer_common_name, tls_peer=tls_peer, tls_client=tls_client),
+        **_token_settings(options),
         **_common_settings(version, options),
     }
 
@@ -180,11 +185,12 @@ def _client_listeners(scheme: str, options: Options) -> dict[str, str]:
     """Return the client listeners. Without `listen-client-http-urls`, each of them serves both gRPC and HTTP.
 
     The HTTP port is open with or without `http_on_client_port`. Services, proxies and client Secrets therefore stay
-    valid while a change of that option rolls out.
+    valid while a change of that option rolls out. Without TLS, gRPC bypasses etcd's HTTP server, so sharing a port
+    delays no watch.
     """
     client_url = f"{scheme}://{_ANY_ADDRESS}:{CLIENT_PORT}"
     http_url = f"{scheme}://{_ANY_ADDRESS}:{HTTP_PORT}"
-    if options.http_on_client_port:
+    if options.http_on_client_port or scheme == "http":
         return {"listen-client-urls": f"{client_url},{http_url}"}
     return {"listen-client-urls": client_url, "listen-client-http-urls": http_url}
 
@@ -209,6 +215,17 @@ def _security(version: str, peer_common_name: str, *, tls_peer: bool, tls_client
         if minor_number(version) >= (3, 6):
             settings["peer-transport-security"]["skip-client-san-verification"] = True
     return settings
+
+
+def _token_settings(options: Options) -> dict[str, str]:
+    """Select JSON Web Tokens. A member forgets etcd's default tokens when it restarts.
+
+    etcd applies `auth-token-ttl` only to its default tokens, so the value is repeated here.
+    """
+    if not options.signs_tokens:
+        return {}
+    seconds = options.extra.get("auth-token-ttl") or DEFAULT_TOKEN_SECONDS
+    return {"auth-token": f"jwt,sign-method=ES256,priv-key={TOKEN_KEY_FOLDER}/{TOKEN_KEY_FILE},ttl={seconds}s"}
 
 
 def _tls_files(side: str) -> dict[str, Any]:

@@ -146,6 +146,8 @@ CERTIFICATES_REFRESHED = f"{GROUP}/certificates-refreshed"
 ISSUED_AT = f"{GROUP}/issued-at"
 #: On proxies: a digest of the configuration that they were started with.
 CONFIG_DIGEST = f"{GROUP}/config-digest"
+#: On proxies that serve password logins: the transport, and a digest of the certificate that they were started with.
+LOGIN_DIGEST = f"{GROUP}/login-digest"
 #: On cross-namespace copies of a client Secret: labels with the EtcdCluster's name and namespace, for lookup, and an
 #: annotation with its UID, the only proof of ownership. CLUSTER_LABEL would assign a copy to another EtcdCluster.
 #: The labels are also on the ConfigMaps of `core.apiserver.served_data`.
@@ -278,6 +280,16 @@ class Names:
     def request_keys(self) -> str:
         """The Secret with the private keys of pending cert-manager CertificateRequests."""
         return f"{self.name}-request-keys"
+
+    @property
+    def login(self) -> str:
+        """The Service for password logins, and the Secret with the proxy's certificate for them."""
+        return f"{self.name}-login"
+
+    @property
+    def token_key(self) -> str:
+        """The Secret with the key that signs the tokens of password logins."""
+        return f"{self.name}-token-key"
 
     @property
     def client_access(self) -> str:

@@ -58,7 +58,8 @@ def generate_ca(
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-    return KeyPair(cert_pem=_pem(certificate), key_pem=_key_pem(key))
+    # Older versions of Kamaji read an elliptic curve CA key only as SEC 1. Java clients need PKCS #8 for their own key.
+    return KeyPair(cert_pem=_pem(certificate), key_pem=_key_pem(key, serialization.PrivateFormat.TraditionalOpenSSL))
 
 
 def issue(
@@ -106,6 +107,15 @@ def issue(
 def generate_key() -> bytes:
     """Create a private key, as PEM."""
     return _key_pem(ec.generate_private_key(ec.SECP256R1()))
+
+
+def is_p256_key(pem: bytes) -> bool:
+    """Whether the value is a private key of the type that `generate_key` creates."""
+    try:
+        key = load_key(pem)
+    except PKIError:
+        return False
+    return isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1)
 
 
 def signing_request(
@@ -183,7 +193,5 @@ def _pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def _key_pem(key: SigningKey) -> bytes:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
+def _key_pem(key: SigningKey, key_format: serialization.PrivateFormat = serialization.PrivateFormat.PKCS8) -> bytes:
+    return key.private_bytes(serialization.Encoding.PEM, key_format, serialization.NoEncryption())

@@ -128,11 +128,24 @@ def test_certificates_are_renewed_with_new_keys_and_without_restarts(world: Issu
 
 
 def test_changed_names_are_requested(world: IssuerWorld) -> None:
-    clients = [{"name": "app", "omitCommonName": True}]
-    world.apply(spec(client={**CORP, "extraSANs": ["etcd.example.com", "192.0.2.1"]}, clients=clients))
+    world.apply(spec(client={**CORP, "extraSANs": ["etcd.example.com", "192.0.2.1"]}))
     converge(world)
     assert {"etcd.example.com", "192.0.2.1"} <= certificate(world, "a-server").names
-    assert certificate(world, "a-client-app").common_name == ""
+
+
+def test_issuer_signs_for_password_logins_and_for_the_lifetime_of_a_client(world: IssuerWorld) -> None:
+    clients = [{"name": "dns", "certificateDuration": "3000h", "permissions": []}]
+    access = {"enabled": True, "passwordLogin": {"enabled": True}}
+    world.apply(spec(clients=clients, accessControl=access, proxy={"replicas": 1}))
+    converge(world)
+    assert certificate(world, "a-login").common_name == ""
+    assert certificate(world, "a-client-dns").not_after > world.now + timedelta(hours=2990)
+
+    pods = pod_uids(world)
+    world.issuers.clear()
+    world.delete("Secret", "a-login")
+    run(world, 20)
+    assert pod_uids(world) == pods, "the proxy was replaced by one without password logins"
 
 
 def test_rotation_request_with_the_same_root_renews_without_restarts(world: IssuerWorld) -> None:

@@ -9,7 +9,6 @@ from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.etcd.errors import error_from
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, Manifest
-from etcd_operator.core.pki.inspection import inspect
 from model.scenarios.access.test_access_control import (
     TENANTS,
     WEB,
@@ -350,13 +349,13 @@ def test_certificate_from_before_the_refusal_is_withdrawn_and_reported(world: Wo
 
 
 def test_no_name_is_certified_while_the_users_are_unknown(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    apply(world, WEB, {"name": "anonymous", "omitCommonName": True, "permissions": []})
+    apply(world, WEB, client("anonymous") | {"password": {}})
     fail(monkeypatch, "auth_status", error_from("DEADLINE_EXCEEDED", ""))
     world.apply(controlled(WEB, REPORTS, client("anonymous")))
     world.edit("Secret", "a-client-web", {"data": {"tls.key": ""}})
     run(world, 15)
     assert not secrets_of_reports(world)
-    assert inspect(secret_data(world.store.get("Secret", "a-client-anonymous"))["tls.crt"]).common_name == ""
+    assert "tls.crt" not in secret_data(world.store.get("Secret", "a-client-anonymous"))
     assert secret_data(world.store.get("Secret", "a-client-web"))["tls.key"]
 
 

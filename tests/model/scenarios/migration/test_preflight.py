@@ -111,7 +111,7 @@ def _login_warnings(world: MigrationWorld) -> dict[str, str]:
         (
             {"auth_enabled": True, "token_type": "jwt", "requires_certificate": False},
             True,
-            {"ClientCertificateRequired": "omitCommonName", "SimpleTokens": "The source issues JSON Web Tokens"},
+            {"ClientCertificateRequired": "passwordLogin", "SimpleTokens": "The source issues JSON Web Tokens"},
         ),
     ],
 )
@@ -134,6 +134,15 @@ def test_token_warning_ends_when_the_target_uses_jwt() -> None:
     world.run_until(lambda: "SimpleTokens" in _login_warnings(world))
     _edit_target(options=_JWT_OPTIONS)(world)
     world.run_until(lambda: world.status.phase == "ReadyForCutover" and not _login_warnings(world))
+
+
+def test_target_with_password_logins_needs_no_change_of_the_clients() -> None:
+    access = {"enabled": True, "passwordLogin": {"enabled": True}}
+    world = MigrationWorld(spec(1, tls=True, accessControl=access, proxy={"replicas": 1}))
+    _change_source(auth_enabled=True, token_type="jwt", requires_certificate=False)(world)
+    world.create_migration()
+    world.run_to("ReadyForCutover")
+    assert not _login_warnings(world)
 
 
 def test_blocker_ends_when_its_cause_does() -> None:

@@ -159,7 +159,7 @@ class History:
 
     def _create_cluster(self, name: str, operations: list[str], *, is_empty: bool) -> None:
         scene = Scene(self._world, name, self._random)
-        needs_tls = bool({"CA rotation", "access control"} & set(operations)) or scene.chance(0.4)
+        needs_tls = bool({"CA rotation", "access control", "password login"} & set(operations)) or scene.chance(0.4)
         client_ca: ClientCA = self._random.choice(CLIENT_CAS) if needs_tls else "Disabled"
         fields = {
             "members": self._random.choice([1, 3]),

@@ -164,7 +164,23 @@ def _toggle_access_control(scene: Scene) -> None:
         reader = {"name": READER, "permissions": [{"prefix": PUBLIC_PREFIX, "access": "Read"}]}
         writer = {"name": WRITER, "permissions": [{"prefix": f"/{TENANTS[0]}/", "access": "ReadWrite"}]}
         (clients,) = scene.random.choices([[reader], [reader, writer], [writer], []])
-        scene.edit(accessControl={"enabled": not scene.spec.access_control.enabled}, clients=clients)
+        access = {"enabled": not scene.spec.access_control.enabled, "passwordLogin": None}
+        scene.edit(accessControl=access, clients=clients)
+
+
+def _change_password_login(scene: Scene) -> None:
+    """Open or close the endpoint, and give a client another kind of credentials or another password."""
+    if not scene.has_tls:
+        return
+    source = scene.world.user.replace_password(scene.cluster)
+    choices: list[Manifest] = [{"certificateDuration": "8760h"}, {"password": {}}, {"password": {"secretRef": source}}]
+    reader = {"name": READER, "permissions": [{"prefix": PUBLIC_PREFIX, "access": "Read"}]}
+    login = {"enabled": scene.chance(0.8), "transport": scene.random.choice(["TLS", "PlainText"])}
+    scene.edit(
+        accessControl={"enabled": True, "passwordLogin": login},
+        clients=[reader | scene.random.choice(choices)],
+        proxy={"enabled": True, "replicas": 1},
+    )
 
 
 def _back_up(scene: Scene) -> None:
@@ -410,6 +426,11 @@ OPERATIONS: dict[str, Operation] = {
         start=_toggle_access_control,
         revert=_toggle_access_control,
         is_active=lambda scene: scene.status.get("accessControl", {}).get("phase") not in (None, "Enforced"),
+    ),
+    "password login": Operation(
+        start=_change_password_login,
+        revert=_change_password_login,
+        is_active=lambda scene: scene.spec.signs_tokens != ("passwordLogin" in scene.status.get("endpoints", {})),
     ),
     "backup": Operation(
         start=_back_up,

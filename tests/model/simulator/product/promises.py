@@ -20,7 +20,7 @@ from etcd_operator.core.continuous.windows import Base, find_windows
 from etcd_operator.core.etcd.model import GuardedWrite
 from etcd_operator.core.keyspace.protocol import KeyRestoreTask
 from etcd_operator.core.kube.annotations import annotation_warnings
-from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, Manifest
+from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, LOGIN_DIGEST, Manifest, proxy_selector
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.controller import Key
 from model.simulator.auth import common_name
@@ -94,6 +94,7 @@ class Promises:
                     self._ledger.chosen_backups.discard(cluster)
                 self._check_served_keys(cluster)
                 self._check_certificates(cluster, leader)
+                self._check_password_login(cluster, leader)
         for api_server in self._world.api_servers.values():
             for instance in api_server.instances.values():
                 self._check_api_server(api_server, instance)
@@ -292,6 +293,13 @@ class Promises:
         )
 
     # --- Promise 7: a refusal grants nothing
+
+    def _check_password_login(self, cluster: str, leader: Process) -> None:
+        """The operator must keep the endpoint closed by itself. The proxy's health check is a second safeguard."""
+        proxies = self._world.store.all("Pod", proxy_selector(cluster))
+        if any(LOGIN_DIGEST in annotations(pod) for pod in proxies):
+            is_reachable = leader in self._world.kubernetes.service_backends(f"{cluster}-login")
+            require(7, leader.data.applied.auth_enabled or not is_reachable, f"{cluster} asks for no password")
 
     def _check_certificates(self, cluster: str, leader: Process) -> None:
         applied = leader.data.applied

@@ -186,12 +186,17 @@ class User:
     def create_neighbor(self, cluster: str, **fields: Any) -> None:
         """Create the other cluster of the namespace, with the same CA, access control and tenants as this one."""
         spec = self.specs["EtcdCluster", cluster]
-        shared = {field: copy.deepcopy(spec[field]) for field in ("tls", "accessControl", "access")}
+        shared = {field: copy.deepcopy(spec[field]) for field in ("tls", "accessControl", "access", "proxy")}
         self.create_cluster(NEIGHBORS[cluster], **shared, **fields)
 
     def replace_provided_ca(self, cluster: str) -> None:
         ca = generate_ca(cluster, self._world.now)
         self._create_secret(f"{cluster}-own-ca", {"tls.crt": ca.cert_pem, "tls.key": ca.key_pem})
+
+    def replace_password(self, cluster: str) -> Manifest:
+        """Store a new password, and return the reference to its Secret."""
+        self._create_secret(f"{cluster}-password", {"password": str(self._world.now).encode()})
+        return {"name": f"{cluster}-password"}
 
     def client_tls(self, cluster: str, client_ca: ClientCA) -> Manifest:
         """Return the fields of `spec.tls.client` that select a CA. Both clusters name the same ClusterIssuer."""
@@ -209,6 +214,7 @@ class User:
         """Create the user's own Secrets, unless they exist."""
         if self._store.get("Secret", f"{cluster}-own-ca") is None:
             self.replace_provided_ca(cluster)
+            self.replace_password(cluster)
             self._create_secret(cluster + IDENTITY_SUFFIX, {"key.txt": KEY_FILE.encode()})
 
     def _create_secret(self, name: str, data: Mapping[str, bytes]) -> None:

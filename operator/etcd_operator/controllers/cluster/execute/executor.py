@@ -144,8 +144,8 @@ class ClusterExecutor(Executor):
                 await _issue_ca(self, step)
             case steps.IssueLeaf():
                 await _issue_leaf(self, step)
-            case steps.StoreRequestKeys():
-                await _store_request_keys(self, step)
+            case steps.StoreKeys():
+                await _store_keys(self, step)
             case steps.RequestCertificate():
                 await _request_certificate(self, step)
             case steps.RecordBootstrap():
@@ -298,7 +298,7 @@ async def _issue_ca(executor: ClusterExecutor, step: steps.IssueCA) -> None:
 
 async def _issue_leaf(executor: ClusterExecutor, step: steps.IssueLeaf) -> None:
     request, now = step.request, _signing_time(executor)
-    lifetime = step.applied.spec.tls.certificate_duration.as_timedelta()
+    lifetime = request.lifetime(step.applied).as_timedelta()
     if step.previous:
         lifetime = min(lifetime, inspect(step.previous.cert_pem).not_after - now)
     leaf = issue(
@@ -317,9 +317,9 @@ async def _issue_leaf(executor: ClusterExecutor, step: steps.IssueLeaf) -> None:
     await _apply(executor, manifest, absent=True)
 
 
-async def _store_request_keys(executor: ClusterExecutor, step: steps.StoreRequestKeys) -> None:
+async def _store_keys(executor: ClusterExecutor, step: steps.StoreKeys) -> None:
     data = {name: key or generate_key() for name, key in step.keys.items()}
-    manifest = secret(step.applied, step.applied.names.request_keys, data, issued_at=_issued_at(executor))
+    manifest = secret(step.applied, step.secret, data, issued_at=_issued_at(executor))
     await _apply(executor, manifest, absent=True)
 
 

@@ -32,7 +32,7 @@ PROXY_TIMEOUT_SECONDS = 1.0
 #: How often and for how long the drain is renewed. At shutdown, etcd waits 7 seconds for long-running requests.
 DRAIN_INTERVAL_SECONDS, MAX_DRAIN_SECONDS = 0.2, 20.0
 #: Limits for the statistics page, which is not trusted because the user chooses the proxy image. HAProxy 3.0 reports
-#: about 20 rows and 200 columns, in 10 KiB.
+#: up to 40 rows and 200 columns, in 20 KiB.
 MAX_STATISTICS_BYTES = 64 * 1024
 MAX_STATISTICS_ROWS = 64
 MAX_STATISTICS_COLUMNS = 512

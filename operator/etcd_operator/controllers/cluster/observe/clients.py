@@ -1,12 +1,13 @@
-"""Reads the other namespaces that `spec.clients` names, and the copies of client Secrets in them.
+"""Reads the password Secrets and other namespaces that `spec.clients` names, and the copies of client Secrets.
 
-Watches cover the copies, but not namespace labels or unowned Secrets with conflicting names. Those are polled, also in
+Watches cover the copies, but not namespace labels or Secrets that the operator does not own. Those are polled, also in
 steady state, through a cache that all clusters share. Other namespaces are read only for clusters that use them.
 """
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from secrets import token_hex
 
 import structlog
 
@@ -58,7 +59,28 @@ class ClientObserver:
         if applied:
             observed = await self._with_namespaces(observed, applied, names, refresh=refresh)
         name_conflicts = await self._find_name_conflicts(cluster, names, secrets, refresh=refresh)
+        observed = await self._with_passwords(observed, cluster, refresh=refresh)
         return replace(observed, name_conflicts=name_conflicts)
+
+    async def _with_passwords(
+        self, observed: ObservedClientSecrets, cluster: EtcdCluster, *, refresh: bool
+    ) -> ObservedClientSecrets:
+        references = {client.name: client.password.secret_ref for client in cluster.spec.clients if client.password}
+        names = sorted({reference.name for reference in references.values() if reference})
+        requests = (self._get_cached(SECRETS, cluster.metadata.namespace, name, refresh=refresh) for name in names)
+        sources = dict(zip(names, await asyncio.gather(*requests), strict=True))
+        passwords, errors = {}, {}
+        for client, reference in references.items():
+            if reference is None:
+                passwords[client] = token_hex(16).encode()
+            elif isinstance(source := sources[reference.name], KubeObject):
+                passwords[client] = Secret(source.raw).data.get(reference.key, b"")
+            elif source is None:
+                errors[client] = f"Secret {reference.name} does not exist. Create it with the key {reference.key}."
+            else:
+                cause = "the API server did not respond" if source.retryable else source.message
+                errors[client] = f"Secret {reference.name} cannot be read: {cause}"
+        return replace(observed, passwords=passwords, password_errors=errors)
 
     async def list_copies(
         self, namespace: str, name: str, uid: str, *, refresh: bool = True
@@ -133,11 +155,10 @@ class ClientObserver:
     ) -> frozenset[str]:
         """Return the names of client Secrets that are taken by Secrets that this EtcdCluster does not own.
 
-        Nothing is checked until the default client Secret exists, because the other client Secrets are created later.
+        A Secret for a certificate is created, and therefore checked, only once the default client Secret exists.
         """
-        if names.client_access not in secrets:
-            return frozenset()
-        missing = [name for item in cluster.spec.clients if (name := names.client_secret(item.name)) not in secrets]
+        clients = [item for item in cluster.spec.clients if item.password or names.client_access in secrets]
+        missing = [name for item in clients if (name := names.client_secret(item.name)) not in secrets]
         requests = (self._get_cached(SECRETS, names.namespace, name, refresh=refresh) for name in missing)
         live = zip(missing, await asyncio.gather(*requests), strict=True)
         existing = [(name, item) for name, item in live if isinstance(item, KubeObject)]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence, Set
 from dataclasses import dataclass, replace
 from enum import Flag, auto
 
-from etcd_operator.controllers.cluster.operations.access import client_secrets, control, proxy
+from etcd_operator.controllers.cluster.operations.access import client_secrets, control, password_login, proxy
 from etcd_operator.controllers.cluster.operations.bootstrap import rules as bootstrap
 from etcd_operator.controllers.cluster.operations.bootstrap.operation import BOOTSTRAP
 from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE
@@ -161,6 +161,12 @@ RULES = (
     # --- Offline. Switching to restored data and recovering the quorum both replace the etcd cluster. No later rule
     # runs meanwhile.
     Rule(workload.restore_selector_labels, Trait.WHILE_HIBERNATED),
+    # The pod of a quorum recovery also mounts this key.
+    Rule(
+        password_login.create_token_key,
+        Trait.WHILE_HIBERNATED,
+        blocks={rollout.restart_next_member, volumes.replace_next_volume, Trait.REPORTS_PROGRESS},
+    ),
     # A rejected NetworkPolicy must not keep a restored cluster down. The Services still keep clients out.
     Rule(control.close_client_ports),
     Rule(hibernation.resume, Trait.WHILE_HIBERNATED, blocks={Trait.ANY}),
@@ -251,6 +257,8 @@ RULES = (
     Rule(replacement.restart_hung_member),
     Rule(replacement.replace_unhealthy_member),
     Rule(changes.restart_stale_joining_pods),
+    # etcd gets its passwords from these Secrets.
+    Rule(password_login.sync_password_secrets, Trait.STARTS_NO_POD | Trait.WHILE_HIBERNATED),
     Rule(control.sync_access_control, blocks={control.wait_for_access_control}),
     # Clients must not reach a member that serves another cluster's data.
     Rule(
@@ -315,6 +323,7 @@ RULES = (
     ),
     # --- Access. etcd does not depend on the proxy or on client Secrets. The finalizer is added before the first Secret
     # copy.
+    Rule(password_login.sync_login_certificate, Trait.STARTS_NO_POD | Trait.WHILE_HIBERNATED),
     Rule(proxy.sync_proxy, Trait.WHILE_HIBERNATED),
     Rule(proxy.remove_proxy, Trait.WHILE_HIBERNATED),
     Rule(proxy.sync_member_services, Trait.WHILE_HIBERNATED),
@@ -338,6 +347,7 @@ RULES = (
     Rule(bootstrap.wait_for_bootstrap, Trait.REPORTS_PROGRESS),
     Rule(wait_for_operations, Trait.REPORTS_PROGRESS),
     Rule(workload.wait_for_members, Trait.REPORTS_PROGRESS),
+    Rule(password_login.wait_for_password_login, Trait.REPORTS_PROGRESS),
     Rule(control.wait_for_access_control),
     Rule(requests.wait_for_certificates, Trait.WHILE_HIBERNATED),
     Rule(workload.wait_for_blocker, Trait.WHILE_HIBERNATED),

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
+from etcd_operator.api.cluster.access import PasswordLogin
 from etcd_operator.api.cluster.metadata import ObjectMetadata
 from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
@@ -103,6 +104,9 @@ class AppliedCluster:
     #: The user's current `spec.accessControl.enabled`, and the progress of applying it.
     wants_access_control: bool = False
     access: AccessRecord | None = None
+    #: The user's current `spec.accessControl.passwordLogin`, and a digest of the proxy's certificate for it, or "".
+    password_login: PasswordLogin = field(default_factory=PasswordLogin)
+    login_certificate_digest: str = ""
     #: If a restore or recovery record is unreadable: the live annotations by kind of object. The builders write those
     #: records back unchanged.
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
@@ -161,6 +165,17 @@ class AppliedCluster:
         if not self.wants_access_control or self.access is None:
             return False
         return not self.bootstrapped or self.access.cluster_id != self.cluster_id
+
+    @property
+    def login_digest(self) -> str:
+        """The proxies' annotation `LOGIN_DIGEST`, or "" if they must not serve password logins.
+
+        They wait until all members sign tokens, because a member rejects tokens of another type than its own.
+        """
+        is_prepared = self.spec.signs_tokens and self.access is not None and self.login_certificate_digest
+        if not (self.password_login.enabled and is_prepared):
+            return ""
+        return f"{self.password_login.transport}-{self.login_certificate_digest}"
 
     def may_serve_revoked_watches(self, pod_uid: str) -> bool:
         """Whether the pod may serve the watches of a client that has lost access."""

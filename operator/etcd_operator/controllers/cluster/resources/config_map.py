@@ -92,5 +92,6 @@ def etcd_options(spec: EtcdClusterSpec) -> Options:
         auto_compaction_mode=compaction.mode.lower() if compacts else None,
         auto_compaction_retention=compaction.retention if compacts else None,
         http_on_client_port=spec_options.http_on_client_port,
+        signs_tokens=spec.signs_tokens,
         extra=spec_options.extra,
     )

@@ -1,7 +1,8 @@
 """Builds the configuration of the client proxy: HAProxy 2.6 or newer, in TCP mode.
 
-TLS passes through, so the proxy holds no keys. It discovers members through DNS SRV records, so a membership change
-needs no reload. It checks etcd's /readyz (a linearizable read), so a member without a quorum gets no connections.
+TLS passes through, except for password logins. The proxy holds no key that identifies an etcd user. It discovers
+members through DNS SRV records, so a membership change needs no reload. It checks etcd's /readyz (a linearizable read),
+so a member without a quorum gets no connections.
 
 There is no inactivity timeout. A watch can be silent for any time, and several client libraries do not resume one that
 was closed. The kernel detects dead peers instead.
@@ -17,12 +18,23 @@ STATS_USER, STATS_PASSWORD = "STATS_USER", "STATS_PASSWORD"
 #: The environment variables with the pod's primary address, and with all its addresses separated by commas.
 POD_IP, POD_IPS = "POD_IP", "POD_IPS"
 #: The name of the member port for each HAProxy backend.
-BACKENDS = {"members": "client", "members-http": "http"}
+BACKENDS = {"members": "client", "members-http": "http", "login": "client", "login-http": "http"}
 #: How long a stopping proxy waits for connections to close. It must be below the pod's grace period.
 HARD_STOP_SECONDS = 20
 #: A connection uses two descriptors. HAProxy derives its connection limit from this value and the container's limit,
 #: and allocates memory for all descriptors at startup.
 MAX_FILE_DESCRIPTORS = 20000
+
+#: The container port for password logins, and the environment variable that opens it. Its value is the transport.
+LOGIN_PORT, LOGIN_TRANSPORT = 2383, "LOGIN_TRANSPORT"
+#: The folder with the certificate for password logins, and the name of the file for each key of its Secret. HAProxy
+#: finds a private key by appending `.key` to the name of the certificate.
+LOGIN_FOLDER = "/etc/etcd-login"
+LOGIN_FILES = {"ca.crt": "ca.crt", "tls.crt": "tls.crt", "tls.key": "tls.crt.key"}
+#: A connection for a password login is accepted only this long after a member has refused an anonymous read.
+AUTH_CONFIRMATION_SECONDS = 5
+#: Anonymous callers must leave connections for the clients that have certificates.
+MAX_LOGIN_CONNECTIONS = MAX_FILE_DESCRIPTORS // 4
 
 #: How long members keep their addresses during a DNS outage. TLS detects an address that was reassigned.
 DNS_HOLD_PERIOD = "1h"
@@ -44,13 +56,13 @@ _CHECKS = "inter 1s fastinter 500ms downinter 500ms"
 _HTTP_CHECKS = "inter 5s fastinter 1s downinter 1s"
 
 
-def _bind(port: int) -> str:
+def _bind(port: int, *extra_options: str) -> str:
     """Listen on the pod's addresses, and on the loopback address for `kubectl port-forward`.
 
     HAProxy exits if it binds the IPv6 wildcard on a kernel without IPv6. Only a dual-stack pod therefore uses it. The
     inner quotes protect the comma in the list of addresses.
     """
-    options = f"tcp-ut {DEAD_PEER_SECONDS}s"
+    options = " ".join((f"tcp-ut {DEAD_PEER_SECONDS}s", *extra_options))
     return f"""\
 .if streq("'${{{POD_IPS}}}'","${{{POD_IP}}}")
   bind "${{{POD_IP}}}:{port}" {options}
@@ -70,6 +82,11 @@ frontend stats
   http-request return status 200 content-type text/plain string "ok" if {{ path /livez }}
   http-request return status 503 content-type text/plain string "no member is ready" if {{ path /readyz }} \
 {{ nbsrv(members) lt 1 }}
+.if defined({LOGIN_TRANSPORT})
+  # One success is enough. A later failure must not affect the clients that have certificates.
+  http-request return status 503 content-type text/plain string "authentication is not confirmed" \
+if {{ path /readyz }} !{{ var(proc.auth_confirmed_until) -m found }}
+.endif
   http-request return status 200 content-type text/plain string "ok" if {{ path /readyz }}
   http-request use-service prometheus-exporter if {{ path /metrics }}
   stats enable
@@ -81,7 +98,7 @@ frontend stats
   # with an Origin header are excluded to prevent cross-site request forgery.
   http-request wait-for-body time 1s if METH_POST
   stats admin if METH_POST !{{ req.hdr(origin) -m found }} \
-{{ req.body -m reg ^s=member[0-9]+&action=(hnolb|shutdown)&b=members(-http)?$ }}
+{{ req.body -m reg ^s=member[0-9]+&action=(hnolb|shutdown)&b=(members|login)(-http)?$ }}
 """
 
 
@@ -135,10 +152,52 @@ frontend http
 
 {_backend(names, "members", _CHECKS)}
 {_backend(names, "members-http", _HTTP_CHECKS)}
+{_password_login(names)}
 {_STATS}"""
 
 
-def _backend(names: Names, name: str, checks: str) -> str:
+def _password_login(names: Names) -> str:
+    """Build the endpoint for password logins. Only the pod's environment enables it, together with its certificate.
+
+    The proxy opens mutual TLS to a member with a certificate that identifies nobody, so etcd demands a token. Without
+    authentication, etcd would grant everything instead. Each health check therefore requires that the member refuses an
+    anonymous read. That check alone is not enough, because HAProxy uses a new server until its first check fails.
+    """
+    certificate = f"crt {LOGIN_FOLDER}/tls.crt"
+    verification = f"verify required ca-file {LOGIN_FOLDER}/ca.crt verifyhost {names.client_host()}"
+    to_member = f"{_CHECKS} ssl {certificate} {verification}"
+    # Without an Accept header, etcd's gateway would act as the common name of the member's certificate.
+    anonymous_read = f"""\
+  http-check connect port {HTTP_PORT} ssl alpn http/1.1 linger
+  http-check send meth POST uri /v3/kv/range hdr Accept application/json body '{{"key":"AA==","serializable":true}}'
+  http-check expect string "user name is empty"
+  http-check set-var(proc.auth_confirmed_until) date({AUTH_CONFIRMATION_SECONDS})
+"""
+    return f"""\
+.if defined({LOGIN_TRANSPORT})
+frontend password-login
+  maxconn {MAX_LOGIN_CONNECTIONS}
+.if streq("${{{LOGIN_TRANSPORT}}}",PlainText)
+{_bind(LOGIN_PORT)}
+.else
+  # A client that offers both protocols gets HTTP/1.1, so only gRPC starts with the preface of HTTP/2.
+{_bind(LOGIN_PORT, "ssl", certificate, "alpn http/1.1,h2")}
+.endif
+  tcp-request inspect-delay 10s
+  tcp-request content reject unless {{ req.len ge 3 }} || WAIT_END
+  # A condition on the date itself would wait for the whole delay before it rejects.
+  tcp-request content set-var(sess.overdue_seconds) date,sub(proc.auth_confirmed_until)
+  tcp-request content reject unless {{ var(sess.overdue_seconds) -m int le 0 }}
+  use_backend login if {{ req.payload(0,3) -m str PRI }}
+  default_backend login-http
+
+{_backend(names, "login", f"{to_member} alpn h2", anonymous_read)}
+{_backend(names, "login-http", to_member, anonymous_read)}
+.endif
+"""
+
+
+def _backend(names: Names, name: str, server_options: str, extra_checks: str = "") -> str:
     """Build the backend for one member port, with a server slot for every possible member.
 
     `tcp-ut` has no effect on a server whose address comes from DNS (observed with HAProxy 3.0). The health check closes
@@ -148,9 +207,10 @@ def _backend(names: Names, name: str, checks: str) -> str:
 backend {name}
   balance roundrobin
   option httpchk
+  http-check connect port {METRICS_PORT} linger
   http-check send meth GET uri /readyz
   http-check expect status 200
-  default-server check port {METRICS_PORT} {checks} fall 2 rise 1 on-marked-down shutdown-sessions \
-resolvers kubernetes init-addr none resolve-opts allow-dup-ip
+{extra_checks}  default-server check port {METRICS_PORT} {server_options} fall 2 rise 1 \
+on-marked-down shutdown-sessions resolvers kubernetes init-addr none resolve-opts allow-dup-ip
   server-template member {MAX_MEMBERS} _{BACKENDS[name]}._tcp.{names.members_domain}
 """

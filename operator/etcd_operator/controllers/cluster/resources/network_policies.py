@@ -7,7 +7,7 @@ that would restrict all their other traffic.
 from collections.abc import Sequence
 
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
-from etcd_operator.controllers.cluster.resources.haproxy import STATS_PORT
+from etcd_operator.controllers.cluster.resources.haproxy import LOGIN_PORT, STATS_PORT
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.helper.protocol import RELAY_PORT
@@ -78,6 +78,9 @@ def _proxy_policy(applied: AppliedCluster) -> Manifest:
         allow_from([operator_pods(applied.operator_namespace)], CLIENT_PORT, STATS_PORT),
         *_metrics_rules(applied, STATS_PORT),
     ]
+    if applied.password_login.enabled:
+        sources = [pods({CLIENT_OF: applied.names.name}), *user_peers(applied.password_login.from_)]
+        ingress.append(allow_from(sources, LOGIN_PORT))
     egress = [allow_to(pods(members), CLIENT_PORT, HTTP_PORT, METRICS_PORT), *allow_dns()]
     return _policy(applied, applied.names.proxy, {"matchLabels": proxies}, ingress, egress)
 

@@ -11,7 +11,7 @@ from etcd_operator.core.etcd.options import environment_advice
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.pod_template import container_patch, template_problems
 
-RESERVED_VOLUMES = ("data", "config", "server", "peer")
+RESERVED_VOLUMES = ("data", "config", "server", "peer", "token-key")
 RESERVED_PATHS = tuple(PurePosixPath(path) for path in ("/var/lib/etcd", "/etc/etcd", "/tls"))
 _ALTERNATIVES = {
     **dict.fromkeys(("command", "args", "workingDir"), "spec.options to configure etcd"),

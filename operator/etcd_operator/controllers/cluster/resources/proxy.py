@@ -7,6 +7,10 @@ from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object
 from etcd_operator.controllers.cluster.resources.haproxy import (
     HARD_STOP_SECONDS,
+    LOGIN_FILES,
+    LOGIN_FOLDER,
+    LOGIN_PORT,
+    LOGIN_TRANSPORT,
     POD_IP,
     POD_IPS,
     STATS_PASSWORD,
@@ -22,6 +26,7 @@ from etcd_operator.core.kube.names import (
     CLIENT_PORT,
     CONFIG_DIGEST,
     HTTP_PORT,
+    LOGIN_DIGEST,
     PREFERRED_LABEL,
     SERVING_LABEL,
     Manifest,
@@ -76,6 +81,18 @@ def members_service(applied: AppliedCluster) -> Manifest | None:
     return owned_object(applied, "Service", applied.names.members_service, spec=spec)
 
 
+def login_service(applied: AppliedCluster) -> Manifest | None:
+    """Build the Service for password logins. Only the proxies that serve them have its target port."""
+    if not applied.password_login.enabled:
+        return None
+    spec = {
+        "ipFamilyPolicy": "PreferDualStack",
+        "selector": proxy_selector(applied.names.name),
+        "ports": [service_port("login", CLIENT_PORT)],
+    }
+    return owned_object(applied, "Service", applied.names.login, spec=spec)
+
+
 def proxy_disruption_budget(applied: AppliedCluster) -> Manifest | None:
     """Allow one proxy disruption at a time. Return `None` for a single replica, so that its node can be drained."""
     if not applied.proxy.enabled or applied.proxy.replicas == 1:
@@ -97,13 +114,14 @@ def proxy_deployment(applied: AppliedCluster, login: Login) -> Manifest | None:
         "labels": helper_labels(applied.names.name, "proxy"),
         "annotations": {CONFIG_DIGEST: config_digest(config, login)},
     }
+    generated = merge({"metadata": metadata, "spec": _pod(applied)}, _password_login(applied))
     template = layer_templates(inherited_template(applied.spec, PROXY_CONTAINER), applied.proxy.pod_template)
     spec = {
         "replicas": applied.proxy.replicas,
         "revisionHistoryLimit": 2,
         "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},
         "selector": {"matchLabels": proxy_selector(applied.names.name)},
-        "template": merge({"metadata": metadata, "spec": _pod(applied)}, overlay_of(template)),
+        "template": merge(generated, overlay_of(template)),
     }
     return owned_object(applied, "Deployment", applied.names.proxy, spec=spec)
 
@@ -111,12 +129,30 @@ def proxy_deployment(applied: AppliedCluster, login: Login) -> Manifest | None:
 def proxy_template_problems(proxy: ProxySpec) -> list[str]:
     """Return one message for each reason why `spec.proxy.podTemplate` cannot be used."""
     path = "spec.proxy.podTemplate"
-    return template_problems(proxy.pod_template, path, container=PROXY_CONTAINER, volumes=("config",))
+    return template_problems(proxy.pod_template, path, container=PROXY_CONTAINER, volumes=("config", "login"))
 
 
 def config_digest(config_map: Manifest, login: Login) -> str:
     """Return the pod annotation whose change replaces the pods. The login's digest is truncated to protect it."""
     return f"{digest(config_map.get('data', {}))}-{digest(login._asdict())[:4]}"
+
+
+def _password_login(applied: AppliedCluster) -> Manifest:
+    """Return what password logins add to the pod template."""
+    if not applied.login_digest:
+        return {}
+    container = {
+        "name": PROXY_CONTAINER,
+        "env": [{"name": LOGIN_TRANSPORT, "value": applied.password_login.transport}],
+        "ports": [{"name": "login", "containerPort": LOGIN_PORT}],
+        "volumeMounts": [{"name": "login", "mountPath": LOGIN_FOLDER, "readOnly": True}],
+    }
+    files = [{"key": key, "path": path} for key, path in LOGIN_FILES.items()]
+    volume = {"name": "login", "secret": {"secretName": applied.names.login, "items": files}}
+    return {
+        "metadata": {"annotations": {LOGIN_DIGEST: applied.login_digest}},
+        "spec": {"containers": [container], "volumes": [volume]},
+    }
 
 
 def _pod(applied: AppliedCluster) -> Manifest:

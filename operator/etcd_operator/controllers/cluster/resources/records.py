@@ -286,6 +286,7 @@ class AccessRecord:
             not been read yet. The operator disables authentication only if this is False.
         shared_root_ca: Digest of the client CA that was in use when the cluster last ran without access control, or "".
             API servers may still have a certificate from that CA for etcd's user `root`.
+        token_key: Digest of the key that signs the tokens of password logins, or "". A member reads it only at startup.
     """
 
     cluster_id: str = ""
@@ -294,6 +295,7 @@ class AccessRecord:
     outdated_pods: tuple[str, ...] = ()
     was_enabled: bool | None = None
     shared_root_ca: str = ""
+    token_key: str = ""
 
 
 class UnreadableSection(RootModel[JsonValue]):

@@ -13,6 +13,7 @@ from typing import Literal
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.tls import ClientTLS, PeerTLS
+from etcd_operator.api.units import Duration
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_object, with_extra_metadata
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.model import ROOT_USER
@@ -49,6 +50,11 @@ class LeafRequest:
     dns_names: tuple[str, ...] = ()
     ip_addresses: tuple[str, ...] = ()
     server: bool = True
+    #: Replaces `spec.tls.certificateDuration`.
+    duration: Duration | None = None
+
+    def lifetime(self, applied: AppliedCluster) -> Duration:
+        return self.duration or applied.spec.tls.certificate_duration
 
 
 def ca_secret_name(applied: AppliedCluster, side: Side) -> str:
@@ -106,6 +112,16 @@ def server_leaf(applied: AppliedCluster) -> LeafRequest:
     )
 
 
+def login_leaf(applied: AppliedCluster) -> LeafRequest:
+    """Describe the certificate that the proxy presents for password logins, both to clients and to members.
+
+    It has no common name, so it identifies no etcd user. It lacks the members' names, so it cannot pose as one.
+    """
+    names, host = applied.names, _login_host(applied)
+    hosts = (names.login, f"{names.login}.{names.namespace}", host, f"{host}.{names.domain}")
+    return LeafRequest(secret=names.login, side="client", common_name="", dns_names=hosts)
+
+
 def member_leaf(applied: AppliedCluster, side: Side) -> LeafRequest:
     """Describe the certificate that the members present on this side."""
     return peer_leaf(applied) if side == "peer" else server_leaf(applied)
@@ -134,9 +150,10 @@ def named_client_leaf(applied: AppliedCluster, client: ClientAccess) -> LeafRequ
     return LeafRequest(
         secret=applied.names.client_secret(client.name),
         side="client",
-        common_name="" if client.omit_common_name else client.name,
+        common_name=client.name,
         dns_names=(client.name,),
         server=False,
+        duration=client.certificate_duration,
     )
 
 
@@ -197,3 +214,19 @@ def endpoint_data(applied: AppliedCluster) -> dict[str, bytes]:
     """Return the keys of a client Secret that hold the URLs for gRPC and for HTTP."""
     http_endpoints = f"{applied.client_scheme}://{applied.names.client_host()}:{HTTP_PORT}"
     return {"endpoints": client_endpoints(applied).encode(), "http-endpoints": http_endpoints.encode()}
+
+
+def login_endpoint(applied: AppliedCluster) -> str:
+    scheme = "https" if applied.password_login.transport == "TLS" else "http"
+    return f"{scheme}://{_login_host(applied)}:{CLIENT_PORT}"
+
+
+def _login_host(applied: AppliedCluster) -> str:
+    return f"{applied.names.login}.{applied.names.namespace}.svc"
+
+
+def password_data(applied: AppliedCluster, client: str, password: str, ca_bundle: bytes) -> dict[str, bytes]:
+    """Return the content of the Secret for a client that logs in with a password."""
+    url = login_endpoint(applied)
+    values = {"username": client, "password": password, "endpoints": url, "http-endpoints": url}
+    return {"ca.crt": ca_bundle, **{key: value.encode() for key, value in values.items()}}

@@ -15,7 +15,7 @@ from etcd_operator.controllers.cluster.resources.applied import (
     record_annotations,
     with_extra_metadata,
 )
-from etcd_operator.core.etcd.config import etcd_command
+from etcd_operator.core.etcd.config import TOKEN_KEY_FOLDER, etcd_command
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import merge
@@ -193,6 +193,8 @@ def _volume_mounts(applied: AppliedCluster) -> list[Manifest]:
         mounts.append({"name": "server", "mountPath": "/tls/server"})
     if applied.peer_tls:
         mounts.append({"name": "peer", "mountPath": "/tls/peer"})
+    if applied.spec.signs_tokens:
+        mounts.append({"name": "token-key", "mountPath": TOKEN_KEY_FOLDER})
     return mounts
 
 
@@ -206,6 +208,8 @@ def _volumes(applied: AppliedCluster) -> list[Manifest]:
         volumes.append({"name": "server", "secret": {"secretName": names.server_certificate}})
     if applied.peer_tls:
         volumes.append({"name": "peer", "secret": {"secretName": names.peer_certificate}})
+    if applied.spec.signs_tokens:
+        volumes.append({"name": "token-key", "secret": {"secretName": names.token_key}})
     return volumes
 
 

@@ -7,7 +7,7 @@ namespace may use the cluster and the prefix (see `prefix_owners`).
 """
 
 from collections.abc import Iterator, Sequence, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, ClientAccess, KeyPermission, PrefixOwner
 from etcd_operator.controllers.cluster.state.applied.access import (
@@ -15,8 +15,14 @@ from etcd_operator.controllers.cluster.state.applied.access import (
     is_operator_user,
     stored_identities,
 )
-from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
+from etcd_operator.controllers.cluster.state.clients import (
+    clients_by_name,
+    has_certificate,
+    refused_clients,
+    uses_certificate,
+)
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.passwords import password_problem, stored_password
 from etcd_operator.controllers.cluster.state.prefix_owners import MAX_PREFIX_OWNERS, owner_changes, prefix_owners
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, trusted_bundle
 from etcd_operator.core.apiserver.identity import BindingIdentity
@@ -61,7 +67,7 @@ class User:
     """An etcd user for an entry of `spec.clients` or for an API server.
 
     Attributes:
-        secret: Name of the Secret with the user's certificate.
+        secret: Name of the Secret with the user's certificate or password.
         identity: Set for an API server.
         is_retained: The binding was deleted, but its Secret and user remain.
         refusal: Why the operator does not create the user, or "". Other tenants can read this message, so it must not
@@ -76,6 +82,9 @@ class User:
     refusal: str = ""
     #: The prefixes of a client's permissions that are left out. See `_withheld_prefixes`.
     withheld: tuple[str, ...] = ()
+    #: "" for a user without a password, and None while the client's Secret lacks the requested one.
+    password: str | None = field(default="", repr=False)
+    password_problem: str | None = None
 
 
 def requested_users(state: ClusterState) -> list[User]:
@@ -93,7 +102,12 @@ def _client_users(state: ClusterState) -> list[User]:
 
 def _client_user(state: ClusterState, client: ClientAccess, withheld: Set[str], *, is_refused: bool) -> User:
     refusal = ""
-    if is_refused:
+    if is_refused and client.password:
+        refusal = (
+            f"Client {client.name} gets no password, because the etcd user {client.name} exists and the operator did "
+            "not create it. Delete the user, or remove the client to keep managing the user yourself."
+        )
+    elif is_refused:
         refusal = (
             f"Client {client.name} gets no certificate, because the etcd user {client.name} exists and the operator "
             "did not create it. Any earlier certificate with that name has the access of this user. Delete the user, "
@@ -109,6 +123,8 @@ def _client_user(state: ClusterState, client: ClientAccess, withheld: Set[str], 
         permissions=frozenset(permissions),
         refusal=refusal,
         withheld=tuple(item.prefix for item in denied),
+        password="" if uses_certificate(state, client) else stored_password(state.observed, client),
+        password_problem=password_problem(state.observed, client),
     )
 
 
@@ -300,16 +316,26 @@ def pending_auth_changes(state: ClusterState, store: AuthStore) -> list[AuthChan
     """Return the requests that make etcd match the spec, in the order in which they must be sent."""
     record = state.applied.access
     if state.applied.wants_access_control:
-        wanted = {user.name: user.permissions for user in requested_users(state) if not user.refusal}
-        return changes_to_enforce(store, wanted, owned_users(state, store))
+        users = [user for user in requested_users(state) if _must_exist(state, store, user)]
+        permissions = {user.name: user.permissions for user in users}
+        passwords = {user.name: user.password for user in users}
+        return changes_to_enforce(store, permissions, owned_users(state, store), passwords)
     if record is None or record.was_enabled is not False:
         return []
     return changes_to_disable(store, owned_users(state, store))
 
 
+def _must_exist(state: ClusterState, store: AuthStore, user: User) -> bool:
+    """A user whose password is unknown is not created. It is kept, unless restored data may have a revoked password."""
+    if user.refusal:
+        return False
+    is_restored = state.applied.is_closed_to_clients and state.applied.restored is not None
+    return user.password is not None or (user.name in store.users and not is_restored)
+
+
 def is_applied(store: AuthStore | None, user: User) -> bool:
-    """Whether etcd is known to have the user with exactly its permissions."""
-    return store is not None and not any(user_changes(store, user.name, user.permissions))
+    """Whether etcd is known to have the user with exactly its permissions and its password."""
+    return store is not None and not any(user_changes(store, user.name, user.permissions, user.password))
 
 
 def identities_with_certificates(state: ClusterState) -> list[BindingIdentity]:
@@ -340,7 +366,8 @@ def clients_with_certificates(state: ClusterState) -> list[ClientAccess]:
     to be refused.
     """
     withheld = {user.name for user in _client_users(state) if not _may_have_certificate(state, user)}
-    return [client for name, client in clients_by_name(state).items() if name not in withheld]
+    clients = clients_by_name(state).values()
+    return [client for client in clients if client.name not in withheld and uses_certificate(state, client)]
 
 
 def depends_on_users(state: ClusterState) -> bool:

@@ -11,6 +11,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.cluster.state.applied.access import is_operator_user
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NamespacedName, Observation, copy_write
+from etcd_operator.controllers.cluster.state.passwords import stored_password
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, ACCEPTS_SEPARATOR, CLIENT_COPIES_FINALIZER, CLIENT_UID, Names
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.pki.inspection import PKIError, inspect
@@ -18,7 +19,7 @@ from etcd_operator.core.problem import sentences
 
 
 def clients_by_name(state: ClusterState) -> dict[str, ClientAccess]:
-    """Return the clients that get certificates. An adopted cluster without client TLS has none."""
+    """Return the clients that get Secrets. An adopted cluster without client TLS has none."""
     return {client.name: client for client in state.observed.cluster.spec.clients} if state.applied.client_tls else {}
 
 
@@ -34,7 +35,7 @@ def refused_clients(state: ClusterState) -> set[str]:
         name
         for name, client in clients_by_name(state).items()
         if client.permissions and name in store.users and not is_operator_user(applied.access, store, name)
-        if applied.wants_access_control or not has_certificate(state, name)
+        if applied.wants_access_control or not (has_certificate(state, name) or stored_password(state.observed, client))
     }
 
 
@@ -45,6 +46,11 @@ def has_certificate(state: ClusterState, client: str) -> bool:
         return inspect(data.get("tls.crt", b"")).common_name == client
     except PKIError:
         return False
+
+
+def uses_certificate(state: ClusterState, client: ClientAccess) -> bool:
+    """Whether the client's Secret is for a certificate. It stays so until a requested password replaces it."""
+    return client.password is None or has_certificate(state, client.name)
 
 
 def copies_in_spec(cluster: EtcdCluster, names: Names) -> dict[NamespacedName, str]:

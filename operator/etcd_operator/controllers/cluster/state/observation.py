@@ -153,6 +153,10 @@ class ObservedClientSecrets:
     list_error: str = ""
     #: Unowned Secrets in the cluster's namespace that have the name of a client Secret.
     name_conflicts: frozenset[str] = frozenset()
+    #: By client, the value that `password.secretRef` selects, or a random one if there is no reference.
+    passwords: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    #: By client, why its `password.secretRef` has no value.
+    password_errors: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

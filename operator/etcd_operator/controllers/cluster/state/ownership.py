@@ -56,6 +56,8 @@ def derived_names(names: Names, spec: EtcdClusterSpec) -> list[tuple[str, str]]:
         derived += [("Secret", names.client_ca), ("Secret", names.server_certificate)]
     if spec.tls.peer.issuer_ref or spec.tls.client.issuer_ref:
         derived.append(("Secret", names.request_keys))
+    if spec.access_control.password_login.enabled:
+        derived += [("Service", names.login), ("Secret", names.login), ("Secret", names.token_key)]
     if spec.access.member_exposure == "NodePort":
         derived += [("Service", names.member_service(member)) for member in names.members(spec.members)]
     if spec.access.network_policy != "Disabled":

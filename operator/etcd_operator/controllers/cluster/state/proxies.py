@@ -7,10 +7,10 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_image, diagnose_scheduling, is_serving
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.core.helper.status import describe_start_problem
-from etcd_operator.core.kube.names import proxy_selector
+from etcd_operator.core.kube.names import LOGIN_DIGEST, proxy_selector
 from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.kube.views import Pod
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import list_names, sentences
 
 #: The status reports an unready proxy only if the proxy is this old and a member has been ready for this long.
 PROXY_STARTUP_GRACE_PERIOD = timedelta(seconds=20)
@@ -23,12 +23,42 @@ def ready_proxies(state: ClusterState) -> list[Pod]:
 
 def active_proxy_pods(state: ClusterState) -> list[Pod]:
     """Return the proxy pods that are not terminating."""
+    return [pod for pod in _proxy_pods(state) if not pod.is_terminating]
+
+
+def _proxy_pods(state: ClusterState) -> list[Pod]:
     selector = proxy_selector(state.applied.names.name).items()
-    return [
-        pod
-        for pod in state.observed.objects.other_pods.values()
-        if selector <= pod.labels.items() and not pod.is_terminating
-    ]
+    return [pod for pod in state.observed.objects.other_pods.values() if selector <= pod.labels.items()]
+
+
+def is_login_open(state: ClusterState) -> bool:
+    """Whether password logins are enabled, and their Service leads to a ready proxy."""
+    applied, store = state.applied, state.observed.auth
+    if not applied.login_digest or applied.is_closed_to_clients or (store is not None and not store.status.enabled):
+        return False
+    digests = (pod.annotations.get(LOGIN_DIGEST, "") for pod in ready_proxies(state))
+    is_served = any(digest.startswith(applied.password_login.transport) for digest in digests)
+    return is_served and applied.names.login in state.observed.objects.services
+
+
+def describe_outdated_login(state: ClusterState) -> str | None:
+    """Name the proxies that serve password logins with an old certificate or transport, or although they are disabled.
+
+    A terminating pod counts only in the last case, because it merely keeps the connections that it has.
+    """
+    wanted = state.applied.login_digest
+    pods = active_proxy_pods(state) if wanted else _proxy_pods(state)
+    outdated = [pod.name for pod in pods if not pod.is_finished and pod.annotations.get(LOGIN_DIGEST, wanted) != wanted]
+    deployment = state.observed.objects.deployments.get(state.applied.names.proxy)
+    if not outdated and deployment and deployment.template.annotations.get(LOGIN_DIGEST, wanted) != wanted:
+        return f"Waiting to update the password logins of Deployment {deployment.name}."
+    if not outdated:
+        return None
+    cause = "have previous settings for" if wanted else "still serve"
+    return sentences(
+        f"Waiting for these proxy pods to stop, because they {cause} password logins: {list_names(sorted(outdated))}.",
+        proxy_problem(state) or "If this lasts, check their nodes.",
+    )
 
 
 def is_proxy_rolled_out(state: ClusterState) -> bool:
@@ -72,6 +102,8 @@ def proxy_problem(state: ClusterState) -> str | None:
     if not reasons:
         return None
     effect = "" if ready else "Clients connect directly to the members until a proxy is ready."
+    if not ready and applied.password_login.enabled:
+        effect += " Clients with a password cannot connect."
     return sentences(f"{ready} of {replicas} proxies are ready.", *reasons, effect)
 
 

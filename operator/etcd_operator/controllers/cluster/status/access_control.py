@@ -10,7 +10,7 @@ from etcd_operator.controllers.cluster.state.access_control import (
 from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.etcd.auth import Action
-from etcd_operator.core.problem import list_names
+from etcd_operator.core.problem import list_names, sentences
 
 
 def access_control_status(state: ClusterState) -> AccessControlStatus | None:
@@ -67,7 +67,7 @@ def _user_status(state: ClusterState, user: User) -> UserStatus:
         binding=user.identity.binding if user.identity else None,
         secret_name=None if user.refusal and user.secret not in state.observed.objects.secrets else user.secret,
         state=_user_state(state, user),
-        message=user.refusal or withheld,
+        message=user.refusal or sentences(withheld, user.password_problem) or None,
     )
 
 
@@ -76,6 +76,7 @@ def _user_state(state: ClusterState, user: User) -> UserState:
         return "Refused"
     if state.observed.auth is None:
         return "Unknown"
-    if not is_applied(state.observed.auth, user) or user.secret not in state.observed.objects.secrets:
+    has_credentials = user.password or state.observed.objects.secret_data(user.secret).get("tls.crt")
+    if not has_credentials or user.password_problem or not is_applied(state.observed.auth, user):
         return "Pending"
     return "Retained" if user.is_retained else "Applied"

@@ -31,7 +31,7 @@ from etcd_operator.controllers.cluster.operations.recovery.preconditions import 
 from etcd_operator.controllers.cluster.operations.restore.progress import build_restore_progress, reported_history
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import claims_have_new_cluster_id
 from etcd_operator.controllers.cluster.operations.tls.ca_reservations import ca_reservations
-from etcd_operator.controllers.cluster.resources.secrets import client_endpoints
+from etcd_operator.controllers.cluster.resources.secrets import client_endpoints, login_endpoint
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.external_addresses import external_member_urls, external_urls
 from etcd_operator.controllers.cluster.state.fence import migration_fences
@@ -39,6 +39,7 @@ from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.prefix_owners import prefix_owners
 from etcd_operator.controllers.cluster.state.preflight import Scope
+from etcd_operator.controllers.cluster.state.proxies import is_login_open
 from etcd_operator.controllers.cluster.status.access_control import access_control_status
 from etcd_operator.controllers.cluster.status.available import available_condition, has_had_clients
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
@@ -255,6 +256,7 @@ def _endpoints(state: ClusterState) -> Endpoints | None:
         client=client_endpoints(applied),
         members=tuple(applied.client_url(member) for member in applied.members),
         external=external_urls(state.observed, applied.client_scheme) or None,
+        password_login=login_endpoint(applied) if is_login_open(state) else None,
     )
 
 
@@ -274,6 +276,7 @@ def _certificates(state: ClusterState) -> tuple[CertificateStatus, ...]:
     names = state.applied.names
     tls = state.applied.spec.tls
     secrets = [names.peer_ca, names.client_ca, names.peer_certificate, names.server_certificate, names.client_access]
+    secrets.append(names.login)
     secrets += sorted(name for name in state.observed.objects.secrets if names.client_of_secret(name))
     secrets += sorted(name for name in state.observed.objects.secrets if name.startswith(names.binding_secret_prefix))
     statuses = []

@@ -17,6 +17,7 @@ from etcd_operator.controllers.cluster.state.access_control import is_shared_roo
 from etcd_operator.controllers.cluster.state.applied.rendering import customized_paths, with_running_size
 from etcd_operator.controllers.cluster.state.applied.upgrade import newest_assigned_spec
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.passwords import password_problem
 from etcd_operator.core.etcd.options import ENVIRONMENT_PREFIX, environment_advice, minor
 from etcd_operator.core.etcd.wal_size import largest_entry_bytes, largest_wal_bytes
 from etcd_operator.core.kube.conditions import ConditionState
@@ -39,7 +40,8 @@ def spec_warning_condition(state: ClusterState) -> ConditionState | None:
     sized = with_running_size(spec, state.applied.spec)
     ignored = (
         *describe_inactive_fields(spec, customized_paths(spec)),
-        *_ignored_permissions(spec),
+        *_ignored_client_fields(spec),
+        *(password_problem(state.observed, client) for client in spec.clients),
         *_ignored_env_sources(spec),
         *_unused_downgrade_consent(state),
         *_ignored_rotations(state),
@@ -68,12 +70,14 @@ def _shared_root_warning(state: ClusterState) -> str | None:
     )
 
 
-def _ignored_permissions(spec: EtcdClusterSpec) -> Iterator[str]:
+def _ignored_client_fields(spec: EtcdClusterSpec) -> Iterator[str]:
     if not spec.access_control.enabled and any(client.permissions for client in spec.clients):
         yield (
             "The permissions in spec.clients have no effect while spec.accessControl.enabled is false. Set it to true "
             "to enforce them."
         )
+    if not spec.access_control.password_login.enabled and any(client.password for client in spec.clients):
+        yield "The clients that have a password cannot connect. Set spec.accessControl.passwordLogin.enabled to true."
 
 
 def _selector_warning(spec: EtcdClusterSpec) -> str | None:

@@ -28,8 +28,7 @@ _QUOTA_WARNING_FRACTION = 0.8
 #: On saturated nodes, a cutover took almost four times its estimate.
 _TIMEOUT_MARGIN_FACTOR = 4
 _PASSWORD_CLIENT_ADVICE = (
-    "Add an entry with omitCommonName: true to the target's spec.clients, and configure those clients with its Secret "
-    "and their current passwords."
+    "For clients that have only a password, enable spec.accessControl.passwordLogin in the target."
 )
 
 
@@ -157,8 +156,7 @@ def find_fit_blockers(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Prob
     if facts.auth_enabled and cluster.spec.tls.client.mode == "Disabled":
         message = (
             f"EtcdCluster {name} has no client TLS, and the copy keeps the source's authentication. The operator "
-            "could not log in without a certificate. Migrate to a cluster with client TLS. Its clients need a "
-            f"certificate, even if they log in with a password. {_PASSWORD_CLIENT_ADVICE}"
+            f"could not log in without a certificate. Migrate to a cluster with client TLS. {_PASSWORD_CLIENT_ADVICE}"
         )
         yield _problem(MigrationReason.TARGET_UNSUITABLE, message)
 
@@ -194,11 +192,12 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
 def _find_login_warnings(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[Problem]:
     """Yield the differences in how the source and the target identify their clients."""
     name = cluster.metadata.name
-    if not facts.requires_certificate and cluster.spec.tls.client.mode != "Disabled":
+    accepts_passwords = facts.auth_enabled and cluster.spec.access_control.password_login.enabled
+    if not facts.requires_certificate and cluster.spec.tls.client.mode != "Disabled" and not accepts_passwords:
         message = f"The source accepts clients without a certificate, and EtcdCluster {name} refuses them."
         advice = "Add them to the target's spec.clients, and configure each with its Secret."
         if facts.auth_enabled:
-            advice = f"A password alone is not sufficient, and no setting changes that. {_PASSWORD_CLIENT_ADVICE}"
+            advice = _PASSWORD_CLIENT_ADVICE
         yield _problem(MigrationReason.CLIENT_CERTIFICATE_REQUIRED, message, advice)
     if not facts.auth_enabled:
         return
@@ -208,15 +207,22 @@ def _find_login_warnings(cluster: EtcdCluster, facts: SourceFacts) -> Iterator[P
             "a certificate from spec.clients works only if the source has a user with that name."
         )
         yield _problem(MigrationReason.AUTHENTICATION_COPIED, message)
-    target_token_type = str(cluster.spec.options.extra.get("auth-token", "")).partition(",")[0]
+    elif managed := [client.name for client in cluster.spec.clients if client.permissions]:
+        message = (
+            f"The target keeps the source's users, except that spec.clients decides the passwords and roles of "
+            f"{list_names(managed)}. If the source has such a user, remove that client or give it the same password."
+        )
+        yield _problem(MigrationReason.AUTHENTICATION_COPIED, message)
+    default_token_type = "jwt" if cluster.spec.signs_tokens else "simple"
+    target_token_type = str(cluster.spec.options.extra.get("auth-token", default_token_type)).partition(",")[0]
     if facts.token_type != "simple" and target_token_type != "jwt":
         cause = "The source issues JSON Web Tokens (JWT)."
         if facts.token_type is None:
             cause = "Without a valid spec.source.passwordRef, the check cannot tell whether the source issues JWTs."
         message = (
             f"EtcdCluster {name} issues simple tokens, which a member forgets when it restarts. Clients that logged in "
-            "with a password then fail until they log in again. If you have such clients, mount a signing key with the "
-            "target's spec.podTemplate, and set auth-token in its spec.options.extra to use JWTs."
+            "with a password then fail until they log in again. If you have such clients, enable "
+            "spec.accessControl.passwordLogin in the target."
         )
         yield _problem(MigrationReason.SIMPLE_TOKENS, cause, message)
 

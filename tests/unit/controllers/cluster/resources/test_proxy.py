@@ -35,7 +35,7 @@ def test_only_the_stats_page_has_an_inactivity_timeout() -> None:
 
 def test_every_listener_limits_unacknowledged_data() -> None:
     sockets = [line for line in config() if line.startswith("bind ")]
-    assert len(sockets) == 9
+    assert len(sockets) == 15
     assert all("tcp-ut 120s" in line for line in sockets)
 
 
@@ -43,8 +43,8 @@ def test_backends_have_seven_slots_with_readiness_checks() -> None:
     lines = config()
     assert "server-template member 7 _client._tcp.a-members.ns.svc.cluster.local" in lines
     assert "server-template member 7 _http._tcp.a-members.ns.svc.cluster.local" in lines
-    assert lines.count("http-check send meth GET uri /readyz") == 2
-    assert sum("check port 2381" in line for line in lines) == 2
+    assert lines.count("http-check send meth GET uri /readyz") == 4
+    assert sum("check port 2381" in line for line in lines) == 4
 
 
 def test_keepalive_and_redispatch_are_enabled() -> None:

@@ -27,7 +27,8 @@ from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER
 from etcd_operator.core.kube.secrets import with_secret_type
 from etcd_operator.core.steps import update_metadata
 
-COPIED_SECRET_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoints")
+CERTIFICATE_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoints")
+PASSWORD_KEYS = ("ca.crt", "username", "password", "endpoints", "http-endpoints")
 
 
 def sync_client_secrets(state: ClusterState) -> Plan | None:
@@ -80,9 +81,10 @@ def sync_secret_copies(state: ClusterState) -> Plan | None:
     for target, client in allowed_copies(state).items():
         data = observed.objects.secret_data(applied.names.client_secret(client))
         live = observed.client_secrets.copies.get(target)
-        if not set(COPIED_SECRET_KEYS) <= data.keys() or _must_skip_copy(state, target):
+        keys = CERTIFICATE_KEYS if data.get("tls.crt") else PASSWORD_KEYS
+        if not set(keys) <= data.keys() or _must_skip_copy(state, target):
             continue
-        copy = client_copy(applied, client, target[0], {key: data[key] for key in COPIED_SECRET_KEYS})
+        copy = client_copy(applied, client, target[0], {key: data[key] for key in keys})
         if live is None or not is_satisfied(copy, live.raw):
             reason = f"Copying Secret {target[1]} to namespace {target[0]} for client {client}."
             copy = with_secret_type(copy, live.raw if live else None)

@@ -12,6 +12,7 @@ the spec again.
 from collections.abc import Sequence
 from dataclasses import replace
 
+from etcd_operator.controllers.cluster.operations.access.password_login import token_key_digest
 from etcd_operator.controllers.cluster.operations.access.proxy import sync_network_policies
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import ChangeAuth, Delete, Plan, Step
@@ -22,6 +23,7 @@ from etcd_operator.controllers.cluster.resources.secrets import binding_leaf
 from etcd_operator.controllers.cluster.state import access_control
 from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.proxies import describe_outdated_login
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, Action, AuthChange, AuthStore
@@ -61,13 +63,18 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         return _start(state, store) if applied.wants_access_control else None
     changes = access_control.pending_auth_changes(state, store)
     if not applied.wants_access_control:
+        if describe_outdated_login(state):
+            return None  # Without authentication, that endpoint would grant everything.
         return _send(state, changes) if changes else _stop(state, store)
     users = access_control.requested_users(state)
     clients = {user.name for user in users if user.identity is None and not user.refusal}
     # Someone may have deleted the user of a removed client by hand, which leaves its watches open too.
     ends_reads = any(change.ends_reads for change in changes) or not clients.issuperset(record.clients)
+    token_key = token_key_digest(state) or record.token_key
+    ends_reads = ends_reads or record.token_key not in ("", token_key)
     intent = replace(
         record,
+        token_key=token_key,
         was_enabled=store.status.enabled if record.was_enabled is None else record.was_enabled,
         clients=tuple(sorted(clients.union(record.clients))),
         is_restart_due=record.is_restart_due or (ends_reads and _may_have_clients(state)),
@@ -144,13 +151,15 @@ def _describe(changes: Sequence[AuthChange]) -> str:
     actions = {change.action for change in changes}
     if any(change.role.startswith(OWNER_ROLE_PREFIX) for change in changes):
         return "Recording which namespaces own the key prefixes."
-    deleted = {change.user for change in changes if change.action in (Action.DELETE_USER, Action.DELETE_ROLE)}
     created = {change.user for change in changes if change.action is Action.ADD_USER}
-    updated = {change.user for change in changes if change.user} - deleted - created
+    deleted = {change.user for change in changes if change.action in (Action.DELETE_USER, Action.DELETE_ROLE)}
+    rotated = {change.user for change in changes if change.action is Action.CHANGE_PASSWORD}
+    updated = {change.user for change in changes if change.user} - deleted - created - rotated
     return sentences(
         "Disabling authentication." if Action.DISABLE in actions else None,
         _describe_users("Deleting", deleted),
         _describe_users("Creating", created),
+        _describe_users("Changing the password of", rotated),
         _describe_users("Updating the permissions of", updated),
         "Enabling authentication." if Action.ENABLE in actions else None,
     )

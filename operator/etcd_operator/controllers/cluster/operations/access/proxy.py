@@ -9,6 +9,7 @@ from etcd_operator.controllers.cluster.operations.common.drift import apply_step
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan
 from etcd_operator.controllers.cluster.resources.network_policies import network_policies
 from etcd_operator.controllers.cluster.resources.proxy import (
+    login_service,
     members_service,
     proxy_config_map,
     proxy_deployment,
@@ -52,6 +53,7 @@ def sync_proxy(state: ClusterState) -> Plan | None:
     steps = (
         *apply_steps(state, observed.objects.deployments, [deployment]),
         *apply_steps(state, observed.objects.disruption_budgets, [proxy_disruption_budget(applied)]),
+        *apply_steps(state, observed.objects.services, [login_service(applied)]),
     )
     return Plan.if_any(steps)
 
@@ -96,6 +98,7 @@ def remove_proxy(state: ClusterState) -> Plan | None:
             proxy_secret(applied, state.observed.fresh_login),
             proxy_config_map(applied),
             members_service(applied),
+            login_service(applied),
             proxy_deployment(applied, state.observed.fresh_login),
             proxy_disruption_budget(applied),
             *network_policies(applied),
@@ -122,6 +125,7 @@ def _owned_objects(state: ClusterState) -> Iterator[KubeObject]:
         (objects.config_maps, names.proxy),
         (objects.secrets, names.proxy),
         (objects.services, names.members_service),
+        (objects.services, names.login),
     )
     for kind, name in candidates:
         live = kind.get(name)

@@ -80,17 +80,18 @@ class IssueLeaf(Step):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class StoreRequestKeys(Step):
-    """Write the Secret that holds the private keys for CertificateRequests.
+class StoreKeys(Step):
+    """Write a Secret that holds only private keys.
 
     `keys` is the Secret's whole content. The executor generates a new key for each value that is `None`.
     """
 
     applied: AppliedCluster
+    secret: str
     keys: Mapping[str, bytes | None] = field(repr=False)
 
     def action(self) -> str:
-        return f"apply Secret {self.applied.names.request_keys}"
+        return f"apply Secret {self.secret}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -228,7 +228,7 @@ def describe_restart_cause(state: ClusterState) -> str:
     if state.applied.is_rolling_out:
         return "A restart was requested."
     if _is_revoking(state):
-        return "Access was restricted for a client, and only a restart ends the watches that the client already has."
+        return "A client's access or credentials were revoked, and only a restart ends the watches that it already has."
     if any(_is_reverting(state, member) for member in state.membership.members):
         return "A change was reverted."
     if state.rotating_ca is not None:

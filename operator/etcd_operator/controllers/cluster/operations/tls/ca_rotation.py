@@ -38,11 +38,12 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.state.access_control import allowed_identities
 from etcd_operator.controllers.cluster.state.ca import IssuerCA, Phase, StoredCA
-from etcd_operator.controllers.cluster.state.clients import clients_by_name
+from etcd_operator.controllers.cluster.state.clients import clients_by_name, uses_certificate
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.observation import RotationPartner
 from etcd_operator.controllers.cluster.state.provided_ca import load_provided_ca, provided_ca_secret_name
+from etcd_operator.controllers.cluster.state.proxies import describe_outdated_login
 from etcd_operator.controllers.cluster.state.trust import bundle_certificates, signing_ca
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp_or
@@ -173,6 +174,8 @@ def _own_blocker(state: ClusterState, rotating_ca: StoredCA) -> str | None:
         return message
     if rotating_ca.phase is Phase.DROP:
         return None
+    if rotating_ca.side == "client" and (proxies := describe_outdated_login(state)):
+        return proxies
     if _waits_for_bindings(state, rotating_ca):
         return _describe_outdated_bindings(state, rotating_ca)
     deadline = _client_deadline(state, rotating_ca.side)
@@ -321,7 +324,12 @@ def _leaf_secrets(state: ClusterState, side: Side) -> list[Secret | None]:
     secret_names = [names.peer_certificate] if side == "peer" else [names.server_certificate, names.client_access]
     clients = []
     if side == "client":
-        clients += [names.client_secret(client) for client in clients_by_name(state)]
+        clients += [names.login] if state.applied.password_login.enabled else []
+        clients += [
+            names.client_secret(name)
+            for name, client in clients_by_name(state).items()
+            if uses_certificate(state, client)
+        ]
         clients += [identity.secret_name(names) for identity in allowed_identities(state)]
     return [*(secrets.get(name) for name in secret_names), *(secrets[name] for name in clients if name in secrets)]
 

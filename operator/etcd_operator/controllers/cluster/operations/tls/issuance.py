@@ -11,7 +11,7 @@ issuer's answers. Peer and client traffic have separate CAs. `side` says which o
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, IssueLeaf, Step
@@ -48,8 +48,8 @@ from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import ISSUED_AT, PROVIDED_BY, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.kube.views import Secret, annotations_of
-from etcd_operator.core.pki.inspection import inspect, needs_renewal
-from etcd_operator.core.pki.issuing import KeyPair
+from etcd_operator.core.pki.inspection import CertInfo, inspect, needs_renewal
+from etcd_operator.core.pki.issuing import CLOCK_SKEW_ALLOWANCE, KeyPair
 from etcd_operator.core.problem import Problem
 
 #: If the clocks of the operator and the API server differ, the later clock decides when a renewal is due, but only if
@@ -352,7 +352,10 @@ def _replacement_reason(
         if signer.previous and not key_pair_problem(certificate, key, signer.previous):
             return f"Secret {request.secret} needs a certificate from the new {request.side} CA."
         return f"Secret {request.secret} is invalid: {problem}."
-    info, lifetime = inspect(certificate), applied.spec.tls.certificate_duration.as_timedelta()
+    info, lifetime = inspect(certificate), request.lifetime(applied).as_timedelta()
+    # An issuer may shorten a lifetime, so asking it again might never end.
+    if request.duration and isinstance(signer.signer, KeyPair) and not _has_lifetime(info, lifetime, signer.signer):
+        return f"The certificate in Secret {request.secret} must be valid for {request.duration}."
     # A certificate that is older than the operator's own is renewed. This renews all certificates after a rotation
     # request or a change of the issuer, even if the root CA stays the same.
     if isinstance(signer.signer, IssuerCA) and info.not_before < inspect(signer.signer.operator.cert_pem).not_before:
@@ -367,6 +370,11 @@ def _replacement_reason(
         ca=signer.signer.cert_pem,
     )
     return f"The certificate in Secret {request.secret} {renewal}." if renewal else None
+
+
+def _has_lifetime(info: CertInfo, lifetime: timedelta, ca: KeyPair) -> bool:
+    expected = min(info.not_before + CLOCK_SKEW_ALLOWANCE + lifetime, inspect(ca.cert_pem).not_after)
+    return abs(info.not_after - expected) <= timedelta(seconds=1)  # A certificate has whole seconds.
 
 
 def secret_metadata_steps(observed: Observation, applied: AppliedCluster) -> tuple[Step, ...]:

@@ -74,7 +74,7 @@ def leaf_request(applied: AppliedCluster, leaf: LeafRequest, signer: IssuerCA) -
 def _request(
     applied: AppliedCluster, leaf: LeafRequest, issuer: IssuerReference, *, context: list[str]
 ) -> IssuerRequest:
-    lifetime = str(applied.spec.tls.certificate_duration)
+    lifetime = str(leaf.lifetime(applied))
     return IssuerRequest(leaf=leaf, issuer=issuer, lifetime=lifetime, context=digest({"context": context}))
 
 

@@ -8,13 +8,7 @@ deleted when they are no longer needed, so no request exists in steady state.
 from dataclasses import dataclass
 from datetime import timedelta
 
-from etcd_operator.controllers.cluster.operations.common.steps import (
-    Delete,
-    Plan,
-    RequestCertificate,
-    Step,
-    StoreRequestKeys,
-)
+from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan, RequestCertificate, Step, StoreKeys
 from etcd_operator.controllers.cluster.operations.tls import ca_reservations, issuance, issuer
 from etcd_operator.controllers.cluster.resources.certificate_requests import IssuerRequest
 from etcd_operator.controllers.cluster.resources.secrets import (
@@ -23,6 +17,7 @@ from etcd_operator.controllers.cluster.resources.secrets import (
     binding_leaf,
     ca_secret_name,
     client_leaf,
+    login_leaf,
     member_leaf,
     named_client_leaf,
     tls_sides,
@@ -64,7 +59,8 @@ def sync_certificate_requests(state: ClusterState) -> Plan | None:
     keys = {item.request.leaf.secret: issuer.request_key(observed, item.request) for item in needed}
     key_secret = observed.objects.secrets.get(applied.names.request_keys)
     if keys and (key_secret is None or key_secret.data != keys):
-        return Plan.of(StoreRequestKeys(applied=applied, keys=keys, reason="Storing the keys of CertificateRequests."))
+        reason = "Storing the keys of CertificateRequests."
+        return Plan.of(StoreKeys(applied=applied, secret=applied.names.request_keys, keys=keys, reason=reason))
     steps: list[Step] = []
     obsolete = {name: live for name, live in observed.certificate_requests.by_name.items() if is_owned(observed, live)}
     for item in needed:
@@ -127,6 +123,8 @@ def _leaves(state: ClusterState, side: Side) -> list[LeafRequest]:
             *(named_client_leaf(applied, item) for item in clients_with_certificates(state)),
             *(binding_leaf(applied, identity) for identity in identities_with_certificates(state)),
         ]
+    if side == "client" and applied.password_login.enabled:
+        leaves.append(login_leaf(applied))
     return [leaf for leaf in leaves if leaf.secret not in state.observed.client_secrets.name_conflicts]
 
 

@@ -3,14 +3,36 @@
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.resources.records import AccessRecord
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.controllers.cluster.state.trust import key_pair_problem
 from etcd_operator.core.apiserver.identity import BindingIdentity, is_binding_user
 from etcd_operator.core.etcd.auth import AuthStore
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import LOGIN_DIGEST
 
 
 def initial_access_record(observed: Observation, running_spec: EtcdClusterSpec) -> AccessRecord | None:
     """Return the record for a new or adopted cluster. It keeps clients out until the users and roles are applied."""
     is_possible = running_spec.tls.client.mode != "Disabled"
     return AccessRecord() if observed.cluster.spec.access_control.enabled and is_possible else None
+
+
+def login_certificate_digest(observed: Observation) -> str:
+    """Return a digest of the proxy's certificate and CAs for password logins, or "" if there are none yet.
+
+    While the Secret is missing or invalid, this is the digest that the proxies have, so that they keep running.
+    """
+    data = observed.objects.secret_data(observed.names.login)
+    certificate, bundle = data.get("tls.crt", b""), data.get("ca.crt", b"")
+    if not data or key_pair_problem(certificate, data.get("tls.key", b""), bundle):
+        deployment = observed.objects.deployments.get(observed.names.proxy)
+        return deployment.template.annotations.get(LOGIN_DIGEST, "").partition("-")[2] if deployment else ""
+    return digest({"pem": (certificate + bundle).hex()})
+
+
+def password_login_problems(spec: EtcdClusterSpec) -> list[str]:
+    if spec.access_control.password_login.enabled and spec.options.extra.get("enable-grpc-gateway") is False:
+        return ["Password logins need etcd's JSON gateway. Remove enable-grpc-gateway from spec.options.extra."]
+    return []
 
 
 def stored_identities(observed: Observation) -> list[BindingIdentity]:

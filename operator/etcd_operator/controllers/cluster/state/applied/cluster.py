@@ -17,7 +17,11 @@ from etcd_operator.controllers.cluster.resources.records import (
     bootstrap_history_entry,
     empty_start_entry,
 )
-from etcd_operator.controllers.cluster.state.applied.access import compaction_problems, initial_access_record
+from etcd_operator.controllers.cluster.state.applied.access import (
+    compaction_problems,
+    initial_access_record,
+    login_certificate_digest,
+)
 from etcd_operator.controllers.cluster.state.applied.adoption import adopted_spec, infer_bootstrap_id, spec_from_status
 from etcd_operator.controllers.cluster.state.applied.downgrade import (
     can_target_older_version,
@@ -116,6 +120,8 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
         restored=restored,
         wants_access_control=observed.cluster.spec.access_control.enabled,
         access=cluster_record.access if cluster_record else initial_access_record(observed, spec),
+        password_login=observed.cluster.spec.access_control.password_login,
+        login_certificate_digest=login_certificate_digest(observed),
         preserved_records=preserved_records(observed),
         restore_history=recorded_restore_history(observed, evidence.cluster_id),
         external_sans=discover_external_sans(observed),

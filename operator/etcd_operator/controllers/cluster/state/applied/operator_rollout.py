@@ -31,7 +31,7 @@ from etcd_operator.controllers.cluster.state.applied.rendering import (
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import merge
-from etcd_operator.core.kube.names import CONFIG_DIGEST, PROXY_HASH, PROXY_SOURCE, SKIP_ROLLOUT, Manifest
+from etcd_operator.core.kube.names import CONFIG_DIGEST, LOGIN_DIGEST, PROXY_HASH, PROXY_SOURCE, SKIP_ROLLOUT, Manifest
 
 #: Keeps the credentials out of the proxy hash.
 _NO_LOGIN = Login("", "")
@@ -95,6 +95,8 @@ def _has_outdated_proxies(observed: Observation, applied: AppliedCluster) -> boo
         return False
     if applied.is_shut_down:
         return False  # The Deployment is about to be deleted.
+    if deployment.template.annotations.get(LOGIN_DIGEST, "") != applied.login_digest:
+        return False  # Neither a renewal nor closing the endpoint can wait.
     template_hash = _proxy_hash(applied)
     if config.annotations.get(PROXY_HASH) == template_hash or deployment.replicas != applied.proxy.replicas:
         return False

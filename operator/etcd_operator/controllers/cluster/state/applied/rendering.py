@@ -23,15 +23,29 @@ from etcd_operator.controllers.cluster.resources.overlay import overlay_problems
 from etcd_operator.controllers.cluster.resources.proxy import proxy_template_problems
 from etcd_operator.controllers.cluster.resources.records import Rendering
 from etcd_operator.controllers.cluster.resources.stateful_set import render_pod_template
+from etcd_operator.controllers.cluster.state.applied.access import password_login_problems
 from etcd_operator.controllers.cluster.state.applied.upgrade import without_frequent_snapshots
 from etcd_operator.controllers.cluster.state.applied.window import window_problems
 from etcd_operator.core.etcd.options import check_extra
 from etcd_operator.core.helper.settings import cluster_helper_problems
 
 #: The fields of the applied spec. All other fields take effect immediately.
-APPLIED_SPEC_FIELDS = ("members", "version", "image", "storage", "resources", "options", "tls", "podTemplate")
+APPLIED_SPEC_FIELDS = (
+    "members",
+    "version",
+    "image",
+    "storage",
+    "resources",
+    "options",
+    "tls",
+    "podTemplate",
+    "accessControl",
+)
 #: The paths within those fields that also take effect immediately.
 IMMEDIATE_PATHS = (
+    ("accessControl", "enabled"),
+    ("accessControl", "passwordLogin", "transport"),
+    ("accessControl", "passwordLogin", "from"),
     ("storage", "deletionPolicy"),
     ("tls", "client", "extraSANs"),
     ("tls", "client", "rotationGracePeriod"),
@@ -117,6 +131,7 @@ def find_spec_problems(spec: EtcdClusterSpec) -> list[str]:
         *proxy_template_problems(spec.proxy),
         *cluster_helper_problems(spec),
         *window_problems(spec),
+        *password_login_problems(spec),
     ]
 
 

@@ -117,23 +117,6 @@ def test_client_gets_named_client_only_certificate() -> None:
     assert data["http-endpoints"] == b"https://a.ns.svc:2382"
 
 
-def reissued(observed: Observation) -> Observation:
-    """Return the cluster with the one certificate that its plan must request."""
-    step = only_step(observed)
-    assert isinstance(step, IssueLeaf)
-    return with_object(observed, "secrets", leaf_secret(DESIRED, step.request))
-
-
-def test_certificate_is_reissued_once_when_omit_common_name_changes() -> None:
-    omitted = reissued(with_clients({**WEB, "omitCommonName": True}))
-    assert inspect(omitted.objects.secret_data("a-client-web")["tls.crt"]).common_name == ""
-    assert plan_for(omitted).rule == "steady_state"
-
-    named = reissued(with_spec(omitted, clients=[WEB]))
-    assert inspect(named.objects.secret_data("a-client-web")["tls.crt"]).common_name == "web"
-    assert plan_for(named).rule == "steady_state"
-
-
 def test_copy_has_every_key_of_the_client_secret() -> None:
     step = only_step(with_clients(SHOP, has_finalizer=True))
     assert isinstance(step, CopySecret)
