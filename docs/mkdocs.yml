@@ -80,8 +80,6 @@ nav:
       - Access and security:
           - how-to/use-etcdctl.md
           - how-to/connect-application.md
-          - how-to/connect-http-client.md
-          - how-to/connect-password-client.md
           - how-to/expose.md
           - how-to/network-policies.md
           - how-to/restrict-users.md
