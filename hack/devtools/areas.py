@@ -21,7 +21,7 @@ KEYWORDS = {
     "backup": "backup backups catalog continuous encryption schedule snapshot store stores",
     "tls": "tls pki ca cas certificate certificates handshake",
     "environments": "network locked_down pod_admission kubelet_timing arm64",
-    "access": "access auth users proxy gateway",
+    "access": "access auth users proxy gateway password applications",
     "upgrade": "upgrade downgrade restart rollout version_guard stored_formats",
     "storage": "storage volume memory quota defragmentation compaction adoption ownership deletion hibernation",
     "membership": "membership member members create bootstrap lifecycle scale storm linearizability",

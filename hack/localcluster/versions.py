@@ -48,6 +48,8 @@ PAUSE: Final = "3.10.2"
 
 #: A client of etcd's JSON gateway, for tests.
 PATRONI: Final = "4.1.5"
+TRAEFIK: Final = "3.7.1"
+VAULT: Final = "2.0.1"
 #: Client libraries for the tests of the proxy. python-etcd3 was generated for protobuf 3, and needs that version.
 PYTHON_ETCD_CLIENTS: Final = ("etcd3gw==2.7.0", "etcd3==0.12.0", "protobuf==3.20.3")
 NODE_ETCD3: Final = "1.1.2"

@@ -53,6 +53,16 @@ def coredns(progress: Progress) -> Path:
     return conda.ensure_prefix({"coredns": versions.COREDNS}, progress) / "bin" / "coredns"
 
 
+def traefik(progress: Progress) -> Path:
+    """Return the Traefik binary."""
+    return conda.ensure_prefix({"traefik": versions.TRAEFIK}, progress) / "bin" / "traefik"
+
+
+def vault(progress: Progress) -> Path:
+    """Return the Vault binary."""
+    return conda.ensure_prefix({"vault": versions.VAULT}, progress) / "bin" / "vault"
+
+
 def argocd(progress: Progress) -> Path:
     """Return Argo CD's command-line tool, which evaluates health checks without a cluster."""
     return conda.ensure_prefix({"argocd-cli": versions.ARGO_CD}, progress) / "bin" / "argocd"

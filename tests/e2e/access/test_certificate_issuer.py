@@ -58,7 +58,7 @@ def is_accepted_as_peer(etcd: Etcd, secret: str) -> bool:
 
 def test_cluster_is_created_heals_and_follows_a_new_root(etcd: Etcd, cert_manager: CertManager) -> None:
     ca = hierarchy(datetime.now(UTC))
-    etcd.apply(tls={"peer": CORP, "client": CORP}, clients=[{"name": "app", "omitCommonName": True}])
+    etcd.apply(tls={"peer": CORP, "client": CORP}, clients=[{"name": "app"}])
     etcd.wait_condition("CertificateNotIssued", "cert-manager is not installed")
     cert_manager.install_crds()
     cert_manager.apply_issuer("corp", ca)

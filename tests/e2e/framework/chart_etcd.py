@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from e2e.framework.cluster import Cluster, Etcd, is_ready_pod
+from etcd_operator.core.pki.issuing import generate_key
 from integration.etcd_processes import NEWEST_ETCD_VERSION, etcd_program
 from localcluster.host.shell import direct_environment
 from localcluster.versions import etcd_image
@@ -61,6 +62,7 @@ spec:
         - --listen-client-urls=http://0.0.0.0:2379
         - --advertise-client-urls=http://legacy-0.legacy-headless.@DOMAIN@:2379,http://legacy.@DOMAIN@:2379
         - --bcrypt-cost=4
+        - --auth-token=jwt,sign-method=ES256,priv-key=/jwt/key.pem,ttl=10m
         readinessProbe:
           httpGet: {path: /readyz, port: 2379}
           periodSeconds: 1
@@ -68,8 +70,13 @@ spec:
         securityContext:
           allowPrivilegeEscalation: false
           capabilities: {drop: [ALL]}
-        volumeMounts: [{name: data, mountPath: /data}]
-      volumes: [{name: data, emptyDir: {}}]
+        volumeMounts: [{name: data, mountPath: /data}, {name: jwt, mountPath: /jwt}]
+      volumes: [{name: data, emptyDir: {}}, {name: jwt, secret: {secretName: legacy-jwt}}]
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: legacy-jwt}
+stringData: {key.pem: @KEY@}
 """
 
 
@@ -78,12 +85,14 @@ class Etcdctl:
     """etcdctl on the host, with the flags for one member."""
 
     flags: tuple[str, ...]
+    #: A command that runs it in another network namespace.
+    prefix: tuple[str, ...] = ()
 
     def as_user(self, name: str, password: str) -> "Etcdctl":
         return replace(self, flags=(*self.flags, f"--user={name}:{password}"))
 
     def command(self, *arguments: str) -> list[str]:
-        return [str(etcd_program(NEWEST_ETCD_VERSION, "etcdctl")), *self.flags, *arguments]
+        return [*self.prefix, str(etcd_program(NEWEST_ETCD_VERSION, "etcdctl")), *self.flags, *arguments]
 
     def try_run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -108,6 +117,7 @@ class Etcdctl:
 def deploy(cluster: Cluster, namespace: str) -> Etcdctl:
     """Start one member without TLS or authentication, and return a client once it is ready."""
     manifests = _MANIFESTS.replace("@IMAGE@", etcd_image(NEWEST_ETCD_VERSION))
+    manifests = manifests.replace("@KEY@", json.dumps(generate_key().decode()))
     cluster.apply(manifests.replace("@DOMAIN@", f"{namespace}.svc.cluster.local"), namespace=namespace)
     pod = cluster.wait_for_one(is_ready_pod, "pods", namespace, f"{NAME}-0", timeout=120)
     return Etcdctl((f"--endpoints=http://{pod['status']['podIP']}:2379",))

@@ -13,6 +13,7 @@ import pytest
 
 from devtools.migration.driver import Migration, open_migration
 from e2e.framework import chart_etcd
+from e2e.framework.applications import cluster_network_prefix
 from e2e.framework.chart_etcd import Application, Etcdctl
 from e2e.framework.cluster import Etcd, fresh_namespace, is_true
 from e2e.framework.operator_crashes import crash_operator_in_each_phase
@@ -129,6 +130,30 @@ def test_canceled_migration_is_retried_and_survives_operator_crashes(
     assert FENCED in app.try_run("put", "app/fenced", "x").stderr
     assert not application.find_lost(source)
     assert moved_app.run("get", "app/moved", "--print-value-only") == "x"
+
+
+def test_password_clients_change_only_their_address(
+    migration: Migration, etcd: Etcd, local: LocalCluster, tmp_path: Path
+) -> None:
+    login = {"enabled": True, "transport": "PlainText", "from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}
+    added = {"name": "added", "password": {}, "permissions": [{"prefix": "config/", "access": "Read"}]}
+    etcd.apply(members=1, accessControl={"enabled": True, "passwordLogin": login}, clients=[added])
+    source = chart_etcd.deploy(etcd.cluster, etcd.namespace)
+    fill(source)
+    keys = source.as_user("root", ROOT_PASSWORD).json("get", "", "--prefix")["kvs"]
+    etcd.wait_reconciled()
+    service = f"http://{chart_etcd.NAME}.{etcd.namespace}.svc.cluster.local:2379"
+    migration.start("--endpoints", service, "--user", "root", stdin=f"{ROOT_PASSWORD}\n")
+    with migration.cutover():
+        pass
+
+    etcd.wait_status(lambda status: "passwordLogin" in status["endpoints"])
+    url = etcd.status()["endpoints"]["passwordLogin"]
+    target = Etcdctl((f"--endpoints={url}", "--dial-timeout=20s"), tuple(cluster_network_prefix(local, tmp_path)))
+    assert target.as_user("root", ROOT_PASSWORD).json("get", "", "--prefix")["kvs"] == keys
+    target.as_user("app", APP_PASSWORD).run("put", "app/moved", "x")
+    target.as_user("added", etcd.secret("client-added")["password"].decode()).run("get", "config/changed")
+    assert "user name is empty" in target.try_run("get", "app/moved").stderr
 
 
 def test_way_to_lift_the_fence_outlives_the_namespace(etcd: Etcd, local: LocalCluster) -> None:
