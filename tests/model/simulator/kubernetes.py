@@ -359,7 +359,8 @@ class Controllers:
         if any(claim and claim["spec"].get("storageClassName") in self.broken_classes for claim in claims):
             self._mark_unschedulable(pod)
         elif pod["status"]["phase"] == "Pending":
-            container = {"name": RELAY_CONTAINER, "state": {"running": {}}, "started": True, "ready": True}
+            running = {"startedAt": timestamp(self._clock())}
+            container = {"name": RELAY_CONTAINER, "state": {"running": running}, "started": True, "ready": True}
             pod["status"] = {"phase": "Running", "podIP": "10.0.250.1", "containerStatuses": [container]}
             pod["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
             pod["spec"] = {**pod["spec"], "nodeName": NODE_NAMES[-1]}

@@ -19,11 +19,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.admission import pod_checks, with_checks
+from etcd_operator.controllers.cluster.operations.common.helper_pods import find_relay_pod
 from etcd_operator.controllers.cluster.operations.common.revisions import highest_revision
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_restore
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Plan, Step
 from etcd_operator.controllers.cluster.operations.restore.cutover import fail_if_forbidden, verify_restored_data
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
+from etcd_operator.controllers.cluster.operations.restore.relay_pod import RELAY_CONTAINER
 from etcd_operator.controllers.cluster.operations.restore.request import (
     describe_missing_backup,
     describe_unconfirmed_condition,
@@ -143,7 +145,6 @@ def _create_pods(
     pods = state.observed.objects.other_pods
     if any(task_of(pod, Purpose.CLEANUP) for pod in pods.values()):
         return ()
-    is_early = state.observed.at - parse_timestamp(restore.since) < FIRST_ATTEMPT_PERIOD
     targets = [
         StagingTarget(
             member=volume.member,
@@ -151,12 +152,21 @@ def _create_pods(
             image=state.observed.agent_image,
             marker=staging_pod_mark(restore, volume.claim),
             # The pods of a migration wait for each other, so one must not take the quota that another needs.
-            may_exceed_minimum=is_early and not restore.for_migration,
+            may_exceed_minimum=_is_first_attempt(state, restore) and not restore.for_migration,
         )
         for volume in volumes
         if volume.claim and state.applied.names.staging_pod(volume.member) not in pods
     ]
     return source.create_pods(restore, targets) if targets else ()
+
+
+def _is_first_attempt(state: ClusterState, restore: PendingRestore) -> bool:
+    """The period begins when the first relay has started, because its volume can take minutes to attach."""
+    now, start, relay = state.observed.at, parse_timestamp(restore.since), find_relay_pod(state)
+    running = relay.container(RELAY_CONTAINER).running if relay else None
+    if relay and running and relay.created_at - start < FIRST_ATTEMPT_PERIOD:
+        start = relay.plausible_time(running.started_at, now)
+    return now - start < FIRST_ATTEMPT_PERIOD
 
 
 def describe_staging(state: ClusterState, restore: PendingRestore, volumes: list[StagingVolume]) -> str:
