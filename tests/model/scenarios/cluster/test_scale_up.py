@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from etcd_operator.core.kube.names import REPLACE_VOLUME
-from model.scenarios.builders import run, spec
+from model.scenarios.builders import condition, run, spec
 from model.simulator.world import World
 
 
@@ -94,6 +94,13 @@ def fail_node_of_early_pod(world: World) -> None:
     world.etcd.join_steps = 0
     assert reaches(world, lambda: count_claims(world) == 5)
     fail_node_of(world, "a-4")
+
+
+def test_status_names_the_failed_node_of_a_learner(world: World) -> None:
+    fail_node_of_early_pod(world)
+    assert reaches(world, lambda: count_members(world) == 5)
+    run(world, 3)
+    assert "Its node n4 is not ready" in condition(world, "Progressing")["message"]
 
 
 def test_learner_on_a_failed_node_is_replaced_on_request(world: World) -> None:

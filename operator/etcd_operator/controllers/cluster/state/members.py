@@ -425,6 +425,16 @@ def _peers_unreachable(observed: Observation, symptom: str) -> Problem:
     return Problem(reason=Reason.PEERS_UNREACHABLE, message=sentences(symptom, advice))
 
 
+def describe_unavailable_node(member: MemberState) -> str | None:
+    """Describe the member's unavailable node, or return `None` if there is none."""
+    placement = member.placement
+    if placement.pod_node_state in UNAVAILABLE_NODE_STATES:
+        return f"Its node {member.node} is {placement.pod_node_state.value}."
+    if placement.volume_node_state in UNAVAILABLE_NODE_STATES:
+        return f"Its volume is on {placement.volume_nodes}, which is {placement.volume_node_state.value}."
+    return None
+
+
 def is_termination_overdue(pod: Pod, now: datetime) -> bool:
     return pod.deleted_at is not None and now - pod.deleted_at > POD_TERMINATION_TIMEOUT
 

@@ -24,7 +24,6 @@ from etcd_operator.controllers.cluster.state.applied.quota import largest_databa
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_been_ready, has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES
 from etcd_operator.core.etcd.durations import time_for_data
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
@@ -208,16 +207,6 @@ def is_stalled(state: ClusterState, member: MemberState) -> bool:
         return False
     is_unready = not pod.is_ready and not pod.container("etcd").ready
     return is_unready and state.observed.at - started_at >= PROCESS_STARTUP
-
-
-def describe_unavailable_node(member: MemberState) -> str | None:
-    """Describe the member's unavailable node, or return `None` if there is none."""
-    placement = member.placement
-    if placement.pod_node_state in UNAVAILABLE_NODE_STATES:
-        return f"Its node {member.node} is {placement.pod_node_state.value}."
-    if placement.volume_node_state in UNAVAILABLE_NODE_STATES:
-        return f"Its volume is on {placement.volume_nodes}, which is {placement.volume_node_state.value}."
-    return None
 
 
 def _recorded_period(state: ClusterState, member: MemberState) -> UnhealthyPeriod | None:

@@ -9,7 +9,6 @@ from etcd_operator.controllers.cluster.operations.healing.corruption import desc
 from etcd_operator.controllers.cluster.operations.healing.grace_period import (
     Remediation,
     choose_remediation,
-    describe_unavailable_node,
     remediation_due_at,
     timer_deadlines,
 )
@@ -19,7 +18,7 @@ from etcd_operator.controllers.cluster.operations.healing.slow_disks import repo
 from etcd_operator.controllers.cluster.operations.membership.changes import desired_member_names
 from etcd_operator.controllers.cluster.operations.membership.learners import is_stuck_learner
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.members import MemberState, describe_unavailable_node
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import list_names, sentences
 

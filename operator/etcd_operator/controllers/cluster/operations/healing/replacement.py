@@ -15,7 +15,6 @@ from etcd_operator.controllers.cluster.operations.common.steps import Annotate, 
 from etcd_operator.controllers.cluster.operations.healing.grace_period import (
     Remediation,
     choose_remediation,
-    describe_unavailable_node,
     remediation_due_at,
     unhealthy_duration,
 )
@@ -31,7 +30,11 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
 from etcd_operator.controllers.cluster.operations.membership.learners import is_stuck_learner
 from etcd_operator.controllers.cluster.operations.rollout.restart import update_member_config
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import MemberState, is_termination_overdue
+from etcd_operator.controllers.cluster.state.members import (
+    MemberState,
+    describe_unavailable_node,
+    is_termination_overdue,
+)
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, NodeAvailability, Placement
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube import names as n

@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.operations.membership.learners import is_
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import may_be_replaced
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_exited_without_file, is_running
-from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.members import MemberState, describe_unavailable_node
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor, minor_number
 from etcd_operator.core.kube import names as n
@@ -439,6 +439,8 @@ def lacks_voters_to_add_member(state: ClusterState) -> bool:
 
 
 def _describe_learner(state: ClusterState, learner: MemberState) -> str:
+    if not learner.healthy and (node := describe_unavailable_node(learner)):
+        return sentences(learner.unhealthy_message, node)
     if learner.unhealthy_reason == Reason.HEALTH_CHECK_FAILED and not is_stuck_learner(state, learner):
         return f"Learner {learner.name} is joining. It responds when it has the leader's data."
     if not learner.healthy:
