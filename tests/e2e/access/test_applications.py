@@ -28,7 +28,7 @@ def test_programs_outlast_certificates_tokens_and_members(etcd: Etcd, local: Loc
         spec = applications.recipe("Recipes")["spec"]
         spec["clients"].append(CONTROL)
         spec["accessControl"]["passwordLogin"]["from"] = [{"ipBlock": {"cidr": "0.0.0.0/0"}}]  # A node has no labels.
-        etcd.create(**spec, tls=SHORTEST_LIFETIME, options={"extra": {"auth-token-ttl": 120}})
+        etcd.create(**spec, proxy={}, tls=SHORTEST_LIFETIME, options={"extra": {"auth-token-ttl": 120}})
         etcd.wait_reconciled()
         wait_for_cluster_version(etcd)
         checks = {

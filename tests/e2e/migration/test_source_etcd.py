@@ -137,7 +137,7 @@ def test_password_clients_change_only_their_address(
 ) -> None:
     login = {"enabled": True, "transport": "PlainText", "from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}
     added = {"name": "added", "password": {}, "permissions": [{"prefix": "config/", "access": "Read"}]}
-    etcd.apply(members=1, accessControl={"enabled": True, "passwordLogin": login}, clients=[added])
+    etcd.apply(members=1, proxy={}, accessControl={"enabled": True, "passwordLogin": login}, clients=[added])
     source = chart_etcd.deploy(etcd.cluster, etcd.namespace)
     fill(source)
     keys = source.as_user("root", ROOT_PASSWORD).json("get", "", "--prefix")["kvs"]
@@ -153,7 +153,7 @@ def test_password_clients_change_only_their_address(
     assert target.as_user("root", ROOT_PASSWORD).json("get", "", "--prefix")["kvs"] == keys
     target.as_user("app", APP_PASSWORD).run("put", "app/moved", "x")
     target.as_user("added", etcd.secret("client-added")["password"].decode()).run("get", "config/changed")
-    assert "user name is empty" in target.try_run("get", "app/moved").stderr
+    assert "permission denied" in target.try_run("get", "app/moved").stderr
 
 
 def test_way_to_lift_the_fence_outlives_the_namespace(etcd: Etcd, local: LocalCluster) -> None:
