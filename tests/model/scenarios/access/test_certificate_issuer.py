@@ -148,6 +148,16 @@ def test_issuer_signs_for_password_logins_and_for_the_lifetime_of_a_client(world
     assert pod_uids(world) == pods, "the proxy was replaced by one without password logins"
 
 
+def test_cluster_is_not_ready_until_the_issuer_signs_for_password_logins(world: IssuerWorld) -> None:
+    world.issuers.clear()
+    access = {"enabled": True, "passwordLogin": {"enabled": True}}
+    world.apply(spec(clients=[{"name": "app", "permissions": []}], accessControl=access, proxy={"replicas": 1}))
+    for _ in range(200):
+        run(world, 1)
+        assert condition(world, "Ready")["status"] == "False"
+    assert "a-login" in condition(world, "Ready")["message"]
+
+
 def test_rotation_request_with_the_same_root_renews_without_restarts(world: IssuerWorld) -> None:
     issuer, pods, peer = world.issuers["corp"], pod_uids(world), data(world, "a-peer")
     issuer.ca = hierarchy(world.now, root=issuer.ca.root)

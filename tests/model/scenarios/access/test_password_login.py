@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, LOGIN_DIGEST, ROTATE_CLIENT, Manifest, proxy_selector
 from etcd_operator.core.pki.inspection import inspect, signed_by
@@ -149,6 +150,22 @@ def test_cluster_is_not_ready_without_a_proxy_for_logins(world: World) -> None:
     assert "proxy that serves password logins" in condition(world, "Ready")["message"]
 
 
+def test_cluster_is_not_ready_without_the_certificate_for_logins(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply(world, CERTIFIED, enabled=False)
+    store_object = world.store.apply
+
+    def reject_certificate(manifest: Manifest, **options: Any) -> Manifest:
+        if (manifest["kind"], manifest["metadata"]["name"]) == ("Secret", "a-login"):
+            raise Forbidden(status=403, reason="Forbidden", message="exceeded quota")
+        return store_object(manifest, **options)
+
+    monkeypatch.setattr(world.store, "apply", reject_certificate)
+    world.apply(with_logins(CERTIFIED))
+    run(world, 120)
+    assert (condition(world, "Ready")["status"], endpoint(world)) == ("False", None)
+    assert "a-login" in condition(world, "Ready")["message"]
+
+
 def test_rotation_ends_older_watches_and_reveals_no_password(world: World) -> None:
     provide(world, b"first-value")
     apply(world, PROVIDED)
@@ -246,7 +263,13 @@ def test_root_keeps_its_password_unless_that_is_empty(world: World, password: st
     apply(world, enabled=False)
     commit(world, f"users UserAdd root  {password.encode().hex()}")
     assert applied(world).users.passwords == {"root": password}
-    apply(world)
+
+    def check() -> None:
+        if login_proxies(world):
+            assert applied(world).users.passwords["root"]
+
+    world.apply(with_logins())
+    crash_after_each_write(world, check)
     assert applied(world).users.passwords == {"root": password or UNUSABLE_PASSWORD}
 
 
