@@ -50,6 +50,11 @@ class KubeError(Exception):
         #: Retry delay in seconds that the API server requested, if any.
         self.retry_after = retry_after
 
+    @property
+    def stable_message(self) -> str:
+        """The cause for a status. The text of a temporary error can differ each time, and would rewrite it."""
+        return "the API server did not respond" if self.retryable else self.message
+
     def __str__(self) -> str:
         prefix = f"{self.request}: " if self.request else ""
         status = f"{self.status} " if self.status else ""

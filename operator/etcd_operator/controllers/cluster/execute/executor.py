@@ -369,7 +369,6 @@ async def _write_copy(executor: ClusterExecutor, step: steps.CopySecret | steps.
     except KubeError as error:
         log.info("client_secret.write_failed", secret="/".join(step.target), error=str(error))
         retry_after = TRANSIENT_RETRY_SECONDS if error.retryable else REJECTED_RETRY_SECONDS
-        message = "the API server did not respond" if error.retryable else error.message
-        executor.record_handled(copy_write(step.target), message, retry_after)
+        executor.record_handled(copy_write(step.target), error.stable_message, retry_after)
     else:
         executor.failed_writes.forget(copy_write(step.target))

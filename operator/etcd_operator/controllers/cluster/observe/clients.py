@@ -78,8 +78,7 @@ class ClientObserver:
             elif source is None:
                 errors[client] = f"Secret {reference.name} does not exist. Create it with the key {reference.key}."
             else:
-                cause = "the API server did not respond" if source.retryable else source.message
-                errors[client] = f"Secret {reference.name} cannot be read: {cause}"
+                errors[client] = f"Secret {reference.name} cannot be read: {source.stable_message}"
         return replace(observed, passwords=passwords, password_errors=errors)
 
     async def list_copies(

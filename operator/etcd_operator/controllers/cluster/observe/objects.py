@@ -135,8 +135,7 @@ class ObjectObserver:
                 "another mode in spec.tls."
             )
         except KubeError as error:
-            cause = "the API server did not respond" if error.retryable else error.message
-            return ObservedRequests(list_error=f"Cannot list CertificateRequests: {cause}")
+            return ObservedRequests(list_error=f"Cannot list CertificateRequests: {error.stable_message}")
         return ObservedRequests(by_name=KubeObject.by_name(listed))
 
     async def _list_objects(self, reader: Reader, namespace: str, name: str) -> Objects:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.controllers.cluster.operations.common.steps import CopySecret, Delete, DeleteCopy, Plan, Step
-from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_certificate_steps
+from etcd_operator.controllers.cluster.operations.tls.issuance import leaf_secret_steps
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, endpoint_data, named_client_leaf
 from etcd_operator.controllers.cluster.state.access_control import clients_with_certificates
 from etcd_operator.controllers.cluster.state.clients import (
@@ -57,8 +57,7 @@ def _client_secret_steps(state: ClusterState, client: ClientAccess) -> Iterable[
     # A new client's Secret is created only after the default client Secret exists. Existing Secrets are still renewed.
     if not {request.secret, applied.names.client_access} & observed.objects.secrets.keys():
         return ()
-    steps = leaf_certificate_steps(observed, applied, request, endpoint_data(applied))
-    return steps or correct_secret_metadata(observed, applied, request.secret)
+    return leaf_secret_steps(observed, applied, request, endpoint_data(applied))
 
 
 def add_copies_finalizer(state: ClusterState) -> Plan | None:

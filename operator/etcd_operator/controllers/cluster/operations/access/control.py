@@ -17,7 +17,7 @@ from etcd_operator.controllers.cluster.operations.access.proxy import sync_netwo
 from etcd_operator.controllers.cluster.operations.common.shutdown import record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import ChangeAuth, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.membership.changes import member_for_requests
-from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_certificate_steps
+from etcd_operator.controllers.cluster.operations.tls.issuance import leaf_secret_steps
 from etcd_operator.controllers.cluster.resources.records import AccessRecord
 from etcd_operator.controllers.cluster.resources.secrets import binding_leaf
 from etcd_operator.controllers.cluster.state import access_control
@@ -178,9 +178,7 @@ def sync_binding_secrets(state: ClusterState) -> Plan | None:
     identities = access_control.identities_with_certificates(state)
     steps: list[Step] = []
     for identity in identities:
-        leaf = binding_leaf(applied, identity)
-        issuance = leaf_certificate_steps(observed, applied, leaf, identity.secret_data)
-        steps += issuance or correct_secret_metadata(observed, applied, leaf.secret)
+        steps += leaf_secret_steps(observed, applied, binding_leaf(applied, identity), identity.secret_data)
     for identity in stored_identities(observed):
         live = observed.objects.secrets[identity.secret_name(applied.names)]
         if identity not in identities and is_owned(observed, live):

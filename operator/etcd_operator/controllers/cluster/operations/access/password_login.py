@@ -6,7 +6,7 @@ passwords to etcd.
 
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step, StoreKeys
-from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_certificate_steps
+from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_secret_steps
 from etcd_operator.controllers.cluster.resources.secrets import login_leaf, password_data, secret
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem
 from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
@@ -44,8 +44,7 @@ def sync_login_certificate(state: ClusterState) -> Plan | None:
     """Issue and renew the proxy's certificate. Delete it once no proxy serves password logins."""
     observed, applied = state.observed, state.applied
     if applied.password_login.enabled:
-        issuance = leaf_certificate_steps(observed, applied, login_leaf(applied), {})
-        return Plan.if_any(issuance or correct_secret_metadata(observed, applied, applied.names.login))
+        return Plan.if_any(leaf_secret_steps(observed, applied, login_leaf(applied), {}))
     live = observed.objects.secrets.get(applied.names.login)
     if live is None or not is_owned(observed, live) or describe_outdated_login(state):
         return None
@@ -54,29 +53,33 @@ def sync_login_certificate(state: ClusterState) -> Plan | None:
 
 def sync_password_secrets(state: ClusterState) -> Plan | None:
     """Write the Secrets of the clients that have a password. `client_secrets` copies and deletes them."""
-    clients = (client for client in clients_by_name(state).values() if client.password and _may_store(state, client))
-    return Plan.if_any(step for client in clients for step in _password_steps(state, client))
+    clients = [client for client in clients_by_name(state).values() if client.password and _may_store(state, client)]
+    if not clients:
+        return None
+    refused = refused_clients(state)
+    ca_bundle = trusted_bundle(state.observed, state.applied, "client")
+    accepted = (client for client in clients if client.name not in refused)
+    return Plan.if_any(step for client in accepted for step in _password_steps(state, client, ca_bundle))
 
 
 def _may_store(state: ClusterState, client: ClientAccess) -> bool:
     """A first Secret waits until the user name is known to be free. A certificate stays until logins are possible."""
     observed, name = state.observed, state.applied.names.client_secret(client.name)
-    if client.name in refused_clients(state) or name in observed.client_secrets.name_conflicts:
+    if name in observed.client_secrets.name_conflicts:
         return False
     if has_certificate(state, client.name):
         return is_login_open(state)
     return name in observed.objects.secrets or observed.auth is not None
 
 
-def _password_steps(state: ClusterState, client: ClientAccess) -> tuple[Step, ...]:
+def _password_steps(state: ClusterState, client: ClientAccess, ca_bundle: bytes) -> tuple[Step, ...]:
     observed, applied = state.observed, state.applied
     name = applied.names.client_secret(client.name)
     password = desired_password(observed, client)
     if password is None:
         return ()
     stored = observed.objects.secret_data(name)
-    ca_bundle = trusted_bundle(observed, applied, "client") or stored.get("ca.crt", b"")
-    data = password_data(applied, client.name, password, ca_bundle)
+    data = password_data(applied, client.name, password, ca_bundle or stored.get("ca.crt", b""))
     if data.items() <= stored.items():
         return correct_secret_metadata(observed, applied, name)
     manifest = secret(applied, name, data, issued_at=timestamp(observed.at))

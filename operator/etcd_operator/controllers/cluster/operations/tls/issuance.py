@@ -294,6 +294,14 @@ def leaf_certificate_steps(
     return (Apply(manifest=manifest, absent=False, reason=reason),)
 
 
+def leaf_secret_steps(
+    observed: Observation, applied: AppliedCluster, request: LeafRequest, extra: dict[str, bytes]
+) -> tuple[Step, ...]:
+    """Return the step that corrects the content of a certificate's Secret, or else its labels and owner."""
+    steps = leaf_certificate_steps(observed, applied, request, extra)
+    return steps or correct_secret_metadata(observed, applied, request.secret)
+
+
 def _amendable_certificate(
     observed: Observation, applied: AppliedCluster, request: LeafRequest, signer: StoredCA
 ) -> KeyPair | None:
