@@ -130,15 +130,6 @@ spec:
           spec:
             description: Desired state of the binding.
             properties:
-              acceptDifferentData:
-                default: false
-                description: 'Allow the switch even if the API server''s current etcd and the EtcdCluster contain
-                  different objects.
-
-
-                  After the switch, the API server sees only the objects in the EtcdCluster. This field does not
-                  allow an EtcdCluster that was created again with other data than the API server used in it.'
-                type: boolean
               agent:
                 description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
                   The pod runs as root in the target cluster, so it inherits nothing from the EtcdCluster.
@@ -225,6 +216,15 @@ spec:
                         type: object
                     type: object
                 type: object
+              allowDifferentData:
+                default: false
+                description: 'Allow the switch even if the API server''s current etcd and the EtcdCluster contain
+                  different objects.
+
+
+                  After the switch, the API server sees only the objects in the EtcdCluster. This field does not
+                  allow an EtcdCluster that was created again with other data than the API server used in it.'
+                type: boolean
               allowHostCluster:
                 default: false
                 description: Allow the target to be the API server that the operator itself depends on.

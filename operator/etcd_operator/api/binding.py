@@ -224,7 +224,7 @@ class ApiServerBindingSpec(ApiModel):
     Both EtcdClusters need the same provided client CA or issuer, and the same spec.accessControl.enabled.
     Existing Events are not copied.
     """
-    accept_different_data: bool = False
+    allow_different_data: bool = False
     """Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
 
     After the switch, the API server sees only the objects in the EtcdCluster. This field does not allow an EtcdCluster

@@ -373,14 +373,14 @@ def test_recreated_cluster_waits_for_consent_while_an_api_server_would_reconnect
         server = HostedApiServer(cluster=installed, namespace=namespace)
         installed.apply(*server.manifests(replicas=1))
         binding = Binding(cluster=installed, namespace=namespace)
-        binding.apply(acceptDifferentData=True)
+        binding.apply(allowDifferentData=True)
         binding.wait_reason("Bound", "1 of 1 instances", timeout=ROLLOUT_TIMEOUT_SECONDS)
         installed.delete("apiserverbindings", namespace, "hosted")
         etcd.delete()
         installed.kubectl("-n", namespace, "delete", "pvc", "--all")
 
         etcd.apply(**spec)
-        binding.apply(acceptDifferentData=True)
+        binding.apply(allowDifferentData=True)
         consent = f"externaletcd.io/accept-data={etcd.get()['metadata']['uid']}"
         etcd.wait_condition("does not start empty", consent)
         binding.wait_reason("ClusterNotReady", consent)

@@ -87,7 +87,7 @@ async def site(kube: Kube, namespace: str, admin_kubeconfig: Path, tmp_path: Pat
         status = {"endpoints": {"client": "https://localhost:2379"}, "bootstrap": {"clusterID": "1", "id": "i"}}
         await set_status(kube, await create(kube, "EtcdCluster", namespace, "a", spec={}), {"status": status})
         target = {"deployment": {"name": "api"}}
-        spec = {"clusterRef": {"name": "a"}, "target": target, "prefix": "/guest", "acceptDifferentData": True}
+        spec = {"clusterRef": {"name": "a"}, "target": target, "prefix": "/guest", "allowDifferentData": True}
         await create(kube, "ApiServerBinding", namespace, "sample", spec=spec)
         yield Site(kube=kube, kubectl=Kubectl(admin_kubeconfig, namespace), etcd=etcd, files=files)
         await kube.delete(APISERVERBINDINGS, namespace, "sample")

@@ -422,7 +422,7 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
                 {"metadata": {"labels": {"team": "a"}}},
                 {"spec": change},
             )
-            for change in ({"acceptDifferentData": True}, {"stackedEtcd": "Retire"})
+            for change in ({"allowDifferentData": True}, {"stackedEtcd": "Retire"})
         ),
         (
             "ApiServerBinding",
@@ -474,7 +474,7 @@ async def test_annotation_of_a_migration_cannot_be_removed(
         ("EtcdBackupSchedule", {"spec": {"retention": {"keepLast": 1}}}),
         ("EtcdRestore", {"spec": {"rollback": True}}),
         ("EtcdKeyRestore", {"spec": {"confirm": "0123456789ab"}}),
-        ("ApiServerBinding", {"spec": {"acceptDifferentData": True}}),
+        ("ApiServerBinding", {"spec": {"allowDifferentData": True}}),
         ("ApiServerBinding", {"spec": {"allowHostCluster": True}}),
         ("ApiServerBinding", {"spec": {"deletionPolicy": "Revert"}}),
     ],

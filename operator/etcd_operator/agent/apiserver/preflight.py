@@ -95,7 +95,7 @@ def check_switch(
     same_prefix = configured.prefix == target.prefix
     trusted = same_prefix and _is_already_bound(task, pod, configured.servers)
     current = None
-    if configured.servers and not task.accept_different_data:
+    if configured.servers and not task.allow_different_data:
         try:
             current = storage_config_with_tls(task, pod, files)
         except RefusedError:

@@ -9,7 +9,7 @@ from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.problem import Problem
 
-ACCEPT_DATA_HINT = "To use the data in the EtcdCluster anyway, set spec.acceptDifferentData to true."
+ALLOW_DIFFERENT_DATA_HINT = "To use the data in the EtcdCluster anyway, set spec.allowDifferentData to true."
 
 
 def describe_endpoints(details: Mapping[str, str]) -> str:
@@ -38,7 +38,7 @@ def check_data(comparison: Comparison, *, is_stopped: bool, how_to_stop: str) ->
     if current is None or target is None:
         message = (
             f"{state} Cannot compare the data ({comparison.problem}). Resolve that cause, and the operator compares"
-            f" again. {ACCEPT_DATA_HINT}"
+            f" again. {ALLOW_DIFFERENT_DATA_HINT}"
         )
         return Problem(reason=Reason.COMPARISON_FAILED, message=message)
     if current.digest != target.digest:
@@ -58,5 +58,5 @@ def check_data(comparison: Comparison, *, is_stopped: bool, how_to_stop: str) ->
     return Problem(
         reason=reason,
         message=f"{state} It has {current.keys} keys at revision {current.revision}, and the EtcdCluster has"
-        f" {target.keys} keys at revision {target.revision}. {detail} {ACCEPT_DATA_HINT}",
+        f" {target.keys} keys at revision {target.revision}. {detail} {ALLOW_DIFFERENT_DATA_HINT}",
     )

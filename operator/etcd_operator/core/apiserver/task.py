@@ -102,7 +102,7 @@ class Task(_Message):
         known_endpoints: Addresses that are known to belong to the target etcd.
         cluster_id: Cluster ID of the target etcd in hex, or "" if unknown.
         events_cluster_id: The same for the etcd in --etcd-servers-overrides.
-        accept_different_data: Switch without comparing the data of the current and the target etcd.
+        allow_different_data: Switch without comparing the data of the current and the target etcd.
         verify_target: Require the target endpoints to respond, report that cluster ID, and have the same data.
         require_same_etcd: Require the target endpoints to belong to the current etcd, which other API servers use.
         ready_timeout_seconds: Seconds to wait for the API server to become ready.
@@ -117,7 +117,7 @@ class Task(_Message):
     known_endpoints: tuple[str, ...] = ()
     cluster_id: str = ""
     events_cluster_id: str = ""
-    accept_different_data: bool = False
+    allow_different_data: bool = False
     verify_target: bool = True
     require_same_etcd: bool = False
     ready_timeout_seconds: Annotated[float, Field(gt=0)] = 180.0

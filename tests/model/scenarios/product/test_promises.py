@@ -291,7 +291,7 @@ def test_blocked_binding_gets_no_certificate_of_a_recreated_cluster(world: Simul
 def test_binding_reports_that_git_sent_the_api_server_to_the_old_etcd(world: Simulation) -> None:
     start_cluster(world)
     world.api_servers["red"].git_config = "old etcd"
-    start_api_server(world, acceptDifferentData=True)
+    start_api_server(world, allowDifferentData=True)
     world.faults.stop_operator()
     world.user.sync_api_server("red")
     world.run(6)

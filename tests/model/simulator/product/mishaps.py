@@ -245,7 +245,7 @@ def _lose_all_objects(scene: Scene) -> None:
     for kind, name in applied:
         user.apply_again(kind, name)
         # Nothing remains that could tell this binding from a first one, whose consent is for the present.
-        if kind == "ApiServerBinding" and user.specs.get((kind, name), {}).get("acceptDifferentData"):
+        if kind == "ApiServerBinding" and user.specs.get((kind, name), {}).get("allowDifferentData"):
             world.ledger.leaving_old_etcd.add(name)
 
 

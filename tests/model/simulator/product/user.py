@@ -351,7 +351,7 @@ class User:
     def bind(self, tenant: str, cluster: str, **fields: Any) -> None:
         reference = {"name": cluster, "namespace": CLUSTERS[cluster]}
         spec = {"clusterRef": reference, "prefix": f"/{tenant}", "target": {"deployment": {"name": tenant}}, **fields}
-        if self.create("ApiServerBinding", tenant, spec) and spec.get("acceptDifferentData"):
+        if self.create("ApiServerBinding", tenant, spec) and spec.get("allowDifferentData"):
             self._ledger.leaving_old_etcd.add(tenant)
 
     def separate_events(self, binding: str, *, enabled: bool = True) -> None:

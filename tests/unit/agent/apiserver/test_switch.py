@@ -309,14 +309,14 @@ def test_current_etcd_is_queried_with_current_certificate(node: Node) -> None:
     assert current.tls.key == b"old /etc/kubernetes/pki/apiserver-etcd-client.key"
 
 
-def test_accept_different_data_skips_comparison(node: Node) -> None:
+def test_allow_different_data_skips_comparison(node: Node) -> None:
     queried: list[StorageConfig | None] = []
 
     def ask(desired: StorageConfig, current: StorageConfig | None) -> PreflightProbe:
         queried.append(current)
         return PreflightProbe()
 
-    assert switch(node, plan(accept_different_data=True), prober=ask).result == "Applied"
+    assert switch(node, plan(allow_different_data=True), prober=ask).result == "Applied"
     assert queried == [None]
 
 
@@ -344,7 +344,7 @@ def test_endpoint_of_another_cluster_is_always_refused(node: Node, accepts: bool
     node.run_with(pod(OLD_FLAGS, {BOUND_BY_ANNOTATION: "ns/name"}))
     files_before = node.file_contents()
     probe = PreflightProbe(target_ids={OLD_SERVERS: "c", NEW_SERVERS: "abc"}, current_ids={OLD_SERVERS: "c"})
-    result = switch(node, plan(**ADD_ENDPOINT_PLAN, accept_different_data=accepts), probe)
+    result = switch(node, plan(**ADD_ENDPOINT_PLAN, allow_different_data=accepts), probe)
     assert (result.result, result.reason) == ("Refused", "ClusterIDMismatch")
     assert f"cluster ID c, but found another cluster at {NEW_SERVERS} (abc)." in result.message
     assert OLD_SERVERS not in result.message
@@ -611,7 +611,7 @@ def test_rollback_skips_manifest_that_never_became_ready(node: Node) -> None:
     assert node.file_contents() != files_before
     node.kill_at = None
     assert (
-        switch(node, plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, accept_different_data=True)).result
+        switch(node, plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, allow_different_data=True)).result
         == "RolledBack"
     )
     assert node.file_contents() == files_before
@@ -619,7 +619,7 @@ def test_rollback_skips_manifest_that_never_became_ready(node: Node) -> None:
 
 def test_last_good_manifest_survives_two_killed_runs(tmp_path: Path) -> None:
     """One run is killed while waiting, the next (with another plan) at any point. Only the original manifest works."""
-    other = plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, accept_different_data=True)
+    other = plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, allow_different_data=True)
     for crash_points in itertools.count():
         node = make_node(tmp_path / str(crash_points), SCENARIOS["first"], becomes_ready=False, crashes=False)
         before, node.kill_at = node.file_contents(), 2.0

@@ -367,7 +367,7 @@ def test_recreated_binding_does_not_inherit_prefix(kube: FakeKube, reconcile: Re
     taken = binding(clusterRef={"name": "e2"}, target={"deployment": {"name": "second"}})
     kube.put("ApiServerBinding", "c", taken)
     reconcile(3, key=Key("ApiServerBinding", "ns", "c"))
-    kube.put("ApiServerBinding", "b", binding(clusterRef={"name": "e2"}, acceptDifferentData=True))
+    kube.put("ApiServerBinding", "b", binding(clusterRef={"name": "e2"}, allowDifferentData=True))
     before = arguments(kube)
     reconcile(3)
     assert bound_reason(kube) == "PrefixConflict"
@@ -376,7 +376,7 @@ def test_recreated_binding_does_not_inherit_prefix(kube: FakeKube, reconcile: Re
 
 def test_deleting_refused_binding_leaves_workload_unchanged(kube: FakeKube, reconcile: ReconcileRunner) -> None:
     kube.put("Deployment", "api", deployment("--etcd-servers=http://long-ago:2379"))
-    kube.put("ApiServerBinding", "b", binding(acceptDifferentData=True))
+    kube.put("ApiServerBinding", "b", binding(allowDifferentData=True))
     reconcile(4)
     before = arguments(kube)
     assert URL in before[0]

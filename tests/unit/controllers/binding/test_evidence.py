@@ -56,7 +56,7 @@ def exited_after(seconds: int) -> Manifest:
 def test_command_that_can_hide_flags_is_refused(
     world: HostedWorld, command: list[str], args: list[str], replicas: int
 ) -> None:
-    world.apply_binding(acceptDifferentData=True)
+    world.apply_binding(allowDifferentData=True)
     world.container.update(command=command, args=args)
     world.workload["spec"]["replicas"] = replicas
     assert_refused(world, "ArgumentsUnreadable")

@@ -278,7 +278,7 @@ def test_retry_uses_the_clock_of_the_kubeadm_cluster(offset: timedelta, ago: flo
     assert isinstance(next_step(observed), DeleteAgent) == is_retried
 
 
-def test_accepting_different_data_retries_immediately() -> None:
+def test_allowing_different_data_retries_immediately() -> None:
     observed = observe_nodes(node("n1"))
     refused = node(
         "n1",
@@ -287,7 +287,7 @@ def test_accepting_different_data_retries_immediately() -> None:
         ),
     )
     assert isinstance(next_step(observe_nodes(refused)), Problem)
-    accepted = observe_nodes(refused, binding=binding(target=TARGET, acceptDifferentData=True))
+    accepted = observe_nodes(refused, binding=binding(target=TARGET, allowDifferentData=True))
     assert isinstance(next_step(accepted), DeleteAgent)
 
 
@@ -513,7 +513,7 @@ def test_kubeconfig_for_another_cluster_is_refused() -> None:
 
 
 def test_multiple_nodes_are_not_moved_to_different_data() -> None:
-    accepting = binding(target=TARGET, acceptDifferentData=True)
+    accepting = binding(target=TARGET, allowDifferentData=True)
     for nodes, expected in (
         ((node("n1"), node("n2")), "SplitBrainRisk"),
         ((node("n1"),), ""),
@@ -537,7 +537,7 @@ def test_api_server_without_etcd_is_not_split_from_others() -> None:
 def test_safety_checks_include_unselected_nodes() -> None:
     outside = static_pod(*LOCAL)
     outside.spec["nodeName"] = "n9"
-    observed = observe_nodes(configured_node("n1"), binding=binding(target=TARGET, acceptDifferentData=True))
+    observed = observe_nodes(configured_node("n1"), binding=binding(target=TARGET, allowDifferentData=True))
     assert observed.control_plane
     with_unselected = replace(
         observed, control_plane=replace(observed.control_plane, unselected_api_servers=(outside,))

@@ -203,7 +203,7 @@ def standby(migration: Migration) -> Migration:
     [
         {"migration": {"name": "m", "stage": "Standby"}},
         {"migration": {"stage": "Unknown"}},
-        {"migration": STANDBY, "acceptDifferentData": True},
+        {"migration": STANDBY, "allowDifferentData": True},
         {"migration": STANDBY, "allowHostCluster": True},
         {"migration": STANDBY, "deletionPolicy": "Revert"},
         {"migration": STANDBY, "stackedEtcd": "Retire"},
@@ -432,7 +432,7 @@ def test_failed_agent_is_replaced_after_another_node_has_switched(standby: Migra
 
 
 @pytest.mark.parametrize(
-    "settings", [{"stackedEtcd": "Retire"}, {"deletionPolicy": "Revert"}, {"acceptDifferentData": True}]
+    "settings", [{"stackedEtcd": "Retire"}, {"deletionPolicy": "Revert"}, {"allowDifferentData": True}]
 )
 def test_refused_setting_does_not_stop_the_switch(standby: Migration, settings: dict[str, Any]) -> None:
     standby.tenant.fail("n3", Result(result="Refused", reason=Reason.FILES_UNREADABLE, message="Gone."))
@@ -441,9 +441,9 @@ def test_refused_setting_does_not_stop_the_switch(standby: Migration, settings: 
     standby.seconds = 60
     standby.run()
     assert standby.states == ["Switched"] * 3
-    assert not any(task.accept_different_data or task.retire_stacked_etcd for task in standby.tenant.completed)
+    assert not any(task.allow_different_data or task.retire_stacked_etcd for task in standby.tenant.completed)
     assert standby.verdict[1] == "InvalidSpec"
-    assert "Unset acceptDifferentData" in standby.binding.status["message"]
+    assert "Unset allowDifferentData" in standby.binding.status["message"]
 
 
 def test_agent_that_cannot_confirm_the_fence_is_reported(standby: Migration) -> None:
@@ -541,7 +541,7 @@ def test_binding_stays_bound_while_agents_restart_no_api_server(standby: Migrati
 
 
 def test_plain_binding_of_stacked_control_plane_points_to_migration(migration: Migration) -> None:
-    migration.bind(1, acceptDifferentData=True)
+    migration.bind(1, allowDifferentData=True)
     assert "EtcdMigration" in migration.binding.condition("Bound").message
     migration.tenant.down.add("n1")
     migration.bind()

@@ -429,9 +429,9 @@ def test_running_agent_is_not_replaced_because_its_sidecar_is_stuck(state: Manif
 @pytest.mark.parametrize(
     ("cause", "expected"), [(Reason.DIFFERENT_DATA, DeleteAgent), (Reason.CLUSTER_ID_MISMATCH, Problem)]
 )
-def test_accepting_different_data_dismisses_no_other_refusal(cause: Reason, expected: type) -> None:
+def test_allowing_different_data_dismisses_no_other_refusal(cause: Reason, expected: type) -> None:
     observed = nodes.observe_nodes(first_node(Result(result="Refused", reason=cause)))
-    assert isinstance(nodes.next_step(with_binding(observed, spec={"acceptDifferentData": True})), expected)
+    assert isinstance(nodes.next_step(with_binding(observed, spec={"allowDifferentData": True})), expected)
 
 
 def test_revert_leaves_what_the_binding_did_not_configure() -> None:

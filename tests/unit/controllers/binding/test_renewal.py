@@ -185,13 +185,13 @@ def without_agent(name: str) -> ControlPlaneNode:
 
 def test_renewal_changes_only_the_files_of_a_node() -> None:
     node = without_agent("n1")
-    (step,) = renewal_steps(observe(node, stackedEtcd="Retire", acceptDifferentData=True))
+    (step,) = renewal_steps(observe(node, stackedEtcd="Retire", allowDifferentData=True))
     assert isinstance(step, StartAgent)
     assert node.api_server is not None
     assert step.files == RENEWED
     assert apply_task(node.api_server.raw, step.task) is node.api_server.raw
     assert not step.task.retire_stacked_etcd
-    assert not step.task.accept_different_data
+    assert not step.task.allow_different_data
 
 
 def test_node_with_current_files_gets_no_agent() -> None:

@@ -492,7 +492,7 @@ def test_workload_without_etcd_flags_is_refused_while_pods_use_another_etcd() ->
     assert reason(make_observation(workload=workload(), pods=(crashes, old))) == "CurrentEtcdUnknown"
     assert reason(make_observation(workload=workload(), pods=(crashes,))) == ""
     assert reason(make_observation(workload=workload(), pods=(pod("p", workload(f"--etcd-servers={HOST}")),))) == ""
-    assert reason(make_observation(workload=workload(), pods=(old,), binding=binding(acceptDifferentData=True))) == ""
+    assert reason(make_observation(workload=workload(), pods=(old,), binding=binding(allowDifferentData=True))) == ""
     before = binding().model_copy(update={"status": ApiServerBindingStatus(current_etcd="Unknown")})
     assert reason(make_observation(workload=workload(replicas=0), binding=before)) == "CurrentEtcdUnknown"
     assert reason(make_observation(workload=workload(FOREIGN, replicas=0), binding=before)) == ""
@@ -530,7 +530,7 @@ def content(digest: str, keys: int = 3, *, revision: int = 9) -> KeyspaceSummary
             "WritesNotStopped",
         ),
         (
-            {"binding": binding(acceptDifferentData=True)},
+            {"binding": binding(allowDifferentData=True)},
             Comparison(servers="x", before=content("1"), target=content("2")),
             "",
         ),

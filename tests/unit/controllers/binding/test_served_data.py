@@ -48,12 +48,12 @@ def test_recreated_cluster_is_refused(
     kube: FakeKube, reconcile: ReconcileRunner, target: Manifest, is_reapplied: bool
 ) -> None:
     kube.put("StatefulSet", "api", deployment())
-    kube.put("ApiServerBinding", "b", binding(target=target, acceptDifferentData=True))
+    kube.put("ApiServerBinding", "b", binding(target=target, allowDifferentData=True))
     reconcile(5)
     put_cluster(kube, "2", uid="second")
     kube.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"new"}))
     if is_reapplied:
-        reapply_binding(kube, target=target, acceptDifferentData=True)
+        reapply_binding(kube, target=target, allowDifferentData=True)
         kube.put("Deployment", "api", {**deployment(), "metadata": {"uid": "reapplied"}})
     kube.writes.clear()
 
@@ -165,7 +165,7 @@ def test_reapplied_kubeadm_binding_refuses_a_recreated_cluster(monkeypatch: pyte
     recreated = scenario.host.named("EtcdCluster", "a")
     recreated["metadata"]["uid"] = "second"
     recreated["status"]["bootstrap"]["clusterID"] = "2222"
-    reapply_binding(scenario.host, target=TARGET, acceptDifferentData=True)
+    reapply_binding(scenario.host, target=TARGET, allowDifferentData=True)
     scenario.tenant.writes.clear()
 
     scenario.run_operator(CrashPoint(), lambda _: "status" in scenario.host.named("ApiServerBinding", "b"))

@@ -157,11 +157,9 @@ def test_pod_that_the_operator_could_not_watch_to_its_end_is_reported(world: Hos
     assert world.state == REPORTED
 
 
-@pytest.mark.parametrize("accepts_different_data", [False, True])
-def test_switching_back_after_an_operator_outage_needs_consent(
-    world: HostedWorld, accepts_different_data: bool
-) -> None:
-    world.kube.named("ApiServerBinding", "b")["spec"]["acceptDifferentData"] = accepts_different_data
+@pytest.mark.parametrize("allows_different_data", [False, True])
+def test_switching_back_after_an_operator_outage_needs_consent(world: HostedWorld, allows_different_data: bool) -> None:
+    world.kube.named("ApiServerBinding", "b")["spec"]["allowDifferentData"] = allows_different_data
     world.workload["metadata"]["annotations"] = {}  # As after `kubectl rollout undo`.
     del world.workload["spec"]["template"]["spec"]["volumes"]
     sync_git(world)
@@ -227,7 +225,7 @@ def test_report_survives_a_deleted_or_unreadable_record(world: HostedWorld) -> N
 
 def test_binding_that_is_recreated_during_the_incident_does_not_hide_it(world: HostedWorld) -> None:
     sync_git(world)
-    world.apply_binding(uid="again", acceptDifferentData=True)
+    world.apply_binding(uid="again", allowDifferentData=True)
     world.run()
     assert (world.state, world.is_configured) == (REPORTED, False)
 
@@ -245,7 +243,7 @@ def test_report_does_not_block_a_ca_rotation(world: HostedWorld) -> None:
 
 def test_pods_from_before_an_accepted_switch_are_no_incident(monkeypatch: pytest.MonkeyPatch) -> None:
     world = HostedWorld(monkeypatch)
-    world.apply_binding(acceptDifferentData=True)
+    world.apply_binding(allowDifferentData=True)
     old = sync_git(world, pod="old")
     world.run()
     world.start_pod("first")

@@ -22,7 +22,7 @@ def test_plan_round_trips() -> None:
     task = plan(
         known_endpoints=("https://a:2379",),
         cluster_id="c",
-        accept_different_data=True,
+        allow_different_data=True,
         verify_target=False,
         annotations={"a": "b", "c": None},
     )
@@ -35,7 +35,7 @@ def test_plan_round_trips() -> None:
         "knownEndpoints": ["https://a:2379"],
         "clusterId": "c",
         "eventsClusterId": "",
-        "acceptDifferentData": True,
+        "allowDifferentData": True,
         "verifyTarget": False,
         "requireSameEtcd": False,
         "readyTimeoutSeconds": 10.0,
@@ -47,7 +47,7 @@ def test_plan_round_trips() -> None:
 def test_plan_defaults_are_safe() -> None:
     task = Task.parse('{"flags": {"etcd-servers": "http://a:2379"}, "observedFlags": {}}')
     assert task.verify_target
-    assert not task.accept_different_data
+    assert not task.allow_different_data
     assert not task.cluster_id
     assert task.ready_timeout_seconds == 180
 

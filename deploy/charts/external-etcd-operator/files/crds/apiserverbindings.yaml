@@ -166,7 +166,7 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
-                acceptDifferentData:
+                allowDifferentData:
                   description: |-
                     Allow the switch even if the API server's current etcd and the EtcdCluster contain different objects.
 

@@ -132,7 +132,7 @@ def _check_switch(observed: Observation) -> Problem | Missing | None:
         return Missing.PROBE_ERRORS
     if problem := rules.find_etcd_problem(observed, observed.probe_errors, observed.comparison):
         return problem
-    if may_switch_back or observed.binding.spec.accept_different_data or not rules.needs_comparison(observed):
+    if may_switch_back or observed.binding.spec.allow_different_data or not rules.needs_comparison(observed):
         return None
     return Missing.COMPARISON if observed.comparison is None else None
 

@@ -66,13 +66,13 @@ def check_split_brain(observed: Observation, desired: EtcdClientConfig | None) -
     """Prevent API servers from writing to two etcd clusters with different data while nodes switch one at a time.
 
     The agent that edits a node's manifest normally compares the data first. This rule covers the cases in which it
-    does not: `spec.acceptDifferentData` is true, or an API server has no --etcd-servers.
+    does not: `spec.allowDifferentData` is true, or an API server has no --etcd-servers.
     """
     cluster = observed.cluster
     if cluster is None or len(observed.nodes) + len(observed.unselected_api_servers) < 2:
         return None
     api_servers = list(api_server_containers(observed))
-    will_compare = not observed.binding.spec.accept_different_data and all(
+    will_compare = not observed.binding.spec.allow_different_data and all(
         arguments.servers_and_prefix(spec)[0] for _, spec in api_servers
     )
     for location, container in () if will_compare else api_servers:

@@ -12,7 +12,7 @@ from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.controllers.binding.state.storage_location import other_location
 from etcd_operator.core.apiserver import arguments
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError
-from etcd_operator.core.apiserver.etcd_checks import ACCEPT_DATA_HINT
+from etcd_operator.core.apiserver.etcd_checks import ALLOW_DIFFERENT_DATA_HINT
 from etcd_operator.core.apiserver.program import check_direct_start
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.kube.views import ContainerStatus, Pod
@@ -37,7 +37,7 @@ def check_arguments_readable(observed: Observation, desired: EtcdClientConfig | 
 
 def check_current_etcd_known(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Block a workload whose pod template does not say where its data is, because that data cannot be compared."""
-    if observed.container is None or observed.binding.spec.accept_different_data:
+    if observed.container is None or observed.binding.spec.allow_different_data:
         return None
     if not arguments.servers_and_prefix(observed.container)[0]:
         return _check_workload_is_new(observed)
@@ -109,5 +109,5 @@ def _unknown_etcd(cause: str) -> Problem:
     return Problem(
         reason=Reason.CURRENT_ETCD_UNKNOWN,
         message=f"Cannot compare the data: {cause}. Put the arguments of the etcd that has the data in the pod"
-        f" template, as literal values. {ACCEPT_DATA_HINT}",
+        f" template, as literal values. {ALLOW_DIFFERENT_DATA_HINT}",
     )

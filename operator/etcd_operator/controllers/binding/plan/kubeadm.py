@@ -50,7 +50,7 @@ from etcd_operator.core.helper.status import has_finished, has_started, helper_s
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
 
-#: Failure reasons that `spec.acceptDifferentData` overrides.
+#: Failure reasons that `spec.allowDifferentData` overrides.
 _DATA_REASONS = COMPARISON_REASONS | {Reason.COMPARISON_FAILED}
 #: Delay before a failed agent is retried, by failure reason. Other reasons use `_DEFAULT_RETRY_DELAY`.
 _RETRY_DELAYS: dict[str, timedelta] = {
@@ -251,7 +251,7 @@ def build_task(observed: Observation, node: ControlPlaneNode, desired: EtcdClien
         known_endpoints=tuple(sorted(external_servers(observed.cluster))),
         cluster_id=observed.etcd_cluster_id,
         events_cluster_id=observed.events.etcd_cluster_id if observed.events else "",
-        accept_different_data=observed.binding.spec.accept_different_data,
+        allow_different_data=observed.binding.spec.allow_different_data,
         ready_timeout_seconds=readiness_timeout(observed).total_seconds(),
         retire_stacked_etcd=is_retirement_due(observed),
     )
@@ -399,8 +399,8 @@ def _handle_agent(
     result = agent_result(pod)
     if result.succeeded:
         return None
-    is_accepted = result.reason in _DATA_REASONS and observed.binding.spec.accept_different_data
-    if is_accepted or _is_retry_due(observed, pod, result) or task_digest(pod) != digest:
+    is_allowed = result.reason in _DATA_REASONS and observed.binding.spec.allow_different_data
+    if is_allowed or _is_retry_due(observed, pod, result) or task_digest(pod) != digest:
         return DeleteAgent(node=node.name, pod=pod)
     hint = MIGRATION_HINT if result.reason in _DATA_REASONS else ""
     message = f"Cannot update node {node.name}. {result.message} {hint}".rstrip()

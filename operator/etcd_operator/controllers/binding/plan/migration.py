@@ -50,7 +50,7 @@ _RETRY_DELAY = timedelta(seconds=30)
 _INTERRUPTIONS = (Reason.API_SERVER_UNREACHABLE, Reason.KUBECONFIG_FORBIDDEN)
 #: The spec fields that would change the cutover or undo it, with the only values that a migration accepts.
 _REQUIRED_SETTINGS = {
-    "accept_different_data": False,
+    "allow_different_data": False,
     "allow_host_cluster": False,
     "deletion_policy": "Retain",
     "overrides": (),
@@ -193,7 +193,7 @@ def _check_settings(observed: Observation) -> Problem | None:
     if any(getattr(observed.binding.spec, name) != value for name, value in _REQUIRED_SETTINGS.items()):
         return Problem(
             reason=Reason.INVALID_SPEC,
-            message="Unset acceptDifferentData, allowHostCluster, deletionPolicy, overrides, sharePrefix and"
+            message="Unset allowDifferentData, allowHostCluster, deletionPolicy, overrides, sharePrefix and"
             " stackedEtcd in the spec until the EtcdMigration has completed.",
         )
     return None

@@ -50,7 +50,7 @@ def find_etcd_problem(
 ) -> Problem | None:
     """Return the first problem that the endpoint probes or the data comparison reveal, or None."""
     problem = _check_all_endpoints(observed, probe_errors)
-    if problem or comparison is None or observed.binding.spec.accept_different_data:
+    if problem or comparison is None or observed.binding.spec.allow_different_data:
         return problem
     how_to_stop = f"Scale {target_name(observed.binding)} to 0, and scale it up again when the binding is ready."
     return check_data(comparison, is_stopped=is_stopped(observed), how_to_stop=how_to_stop)

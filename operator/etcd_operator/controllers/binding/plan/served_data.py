@@ -20,7 +20,7 @@ from etcd_operator.core.steps import Apply, Create, Delete, Step
 def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Refuse an EtcdCluster whose data does not descend from the data that the API server has used.
 
-    `spec.acceptDifferentData` has no effect here. It was set for the first switch, and often stays in Git.
+    `spec.allowDifferentData` has no effect here. It was set for the first switch, and often stays in Git.
     """
     served, cluster = observed.served_data, observed.cluster
     if served is None or cluster is None or is_other_data_accepted(cluster):

@@ -99,7 +99,7 @@ def may_switch_back(observed: Observation) -> bool:
 def check_consent(observed: Observation) -> Problem | None:
     """Keep an API server on the etcd that has stray writes until the user acknowledges them.
 
-    `spec.acceptDifferentData` has no effect here. It was set for the first switch, and often stays in Git.
+    `spec.allowDifferentData` has no effect here. It was set for the first switch, and often stays in Git.
     """
     incident = plan_record(observed).incident
     if incident is None or is_acknowledged(observed, incident):
