@@ -27,7 +27,7 @@ from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous import recorder
 from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.continuous.recorder import Recorder
-from etcd_operator.agent.restore import replay_test
+from etcd_operator.agent.restore import replay_check
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.interface import BackupStore
@@ -240,14 +240,14 @@ class Lab:
         """Run the schedule's test. With `until_empty`, the comparison waits until all keys have expired."""
         task = ReplayTestTask(base=first.name, expected=second.name, etcd_version=self.etcd.version)
         folder = Path(tempfile.mkdtemp(dir=self.folder))
-        await replay_test.prepare(task, self.store, folder, Progress())
+        await replay_check.prepare(task, self.store, folder, Progress())
         async with self._scratch_etcd(folder) as endpoint:
 
             async def is_ready() -> bool:
                 return not until_empty or not (await self.contents(endpoint=endpoint))[1]
 
             await until(is_ready)
-            await replay_test.compare(task, self.store, endpoint)
+            await replay_check.compare(task, self.store, endpoint)
         shutil.rmtree(folder)
 
     @contextlib.asynccontextmanager

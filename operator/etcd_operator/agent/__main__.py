@@ -60,8 +60,8 @@ def _build_parser() -> argparse.ArgumentParser:
     add("record", "continuous.recorder:main", "Store every revision of an etcd cluster in segments.")
     add("prune", "continuous.prune:main", "Delete a backup and the segments that only it needs.")
     for command in (
-        add("replay-fetch", "restore.replay_test:prepare_main", "Merge the segments between two backups for a test."),
-        add("replay-compare", "restore.replay_test:compare_main", "Compare that result with the later backup."),
+        add("replay-fetch", "restore.replay_check:prepare_main", "Merge the segments between two backups for a test."),
+        add("replay-compare", "restore.replay_check:compare_main", "Compare that result with the later backup."),
     ):
         command.add_argument("folder", type=Path, help="Directory that the containers of the test share.")
 

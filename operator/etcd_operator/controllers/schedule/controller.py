@@ -26,7 +26,7 @@ from etcd_operator.controllers.schedule.plan.recorder import (
     plan_recorder,
     stop_unwanted_recorder,
 )
-from etcd_operator.controllers.schedule.plan.replay_test import not_tested, plan_replay_test
+from etcd_operator.controllers.schedule.plan.replay_check import not_tested, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import (
     expire_backup,
     obsolete_backups,

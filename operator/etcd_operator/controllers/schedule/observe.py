@@ -17,7 +17,7 @@ from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDCLUSTERS, PODS, PVCS
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
-from etcd_operator.controllers.schedule.plan.replay_test import find_due_test
+from etcd_operator.controllers.schedule.plan.replay_check import find_due_test
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.controllers.schedule.resources import destination_digest, recorder_name, recorder_selector
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState

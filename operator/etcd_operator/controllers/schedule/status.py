@@ -9,7 +9,7 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, find_pause
-from etcd_operator.controllers.schedule.plan.replay_test import last_test_result
+from etcd_operator.controllers.schedule.plan.replay_check import last_test_result
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import checked_catalog, checked_store

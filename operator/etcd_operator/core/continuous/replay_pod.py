@@ -76,7 +76,7 @@ class ReplayTestPod(StoreTask):
         return TypeAdapter(ReplayTestTask).dump_json(self.test).decode()
 
     def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
-        """Build the containers. `agent.restore.replay_test` has the programs of the first and the last one."""
+        """Build the containers. `agent.restore.replay_check` has the programs of the first and the last one."""
         task = {"name": TASK_VARIABLE, "value": self._test_json}
         access = with_scratch_folder(replace(access, env=(*access.env, task)))
         fetch_access = with_identity(access, self.identity) if self.identity else access

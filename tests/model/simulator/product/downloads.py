@@ -22,7 +22,7 @@ from etcd_operator.agent.catalog import selection
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous import merging
-from etcd_operator.agent.restore import replay_test
+from etcd_operator.agent.restore import replay_check
 from etcd_operator.agent.restore.fetch import fetch, requested_revision
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.continuous.protocol import ReplayTestTask
@@ -112,10 +112,10 @@ class Downloads:
         """Run a schedule's replay test, given its first container. Raises `AgentError`."""
         with (
             self.container(container) as folder,
-            patch.multiple(replay_test, check_node_space=lambda *_: None, write_identity=lambda _: None),
+            patch.multiple(replay_check, check_node_space=lambda *_: None, write_identity=lambda _: None),
         ):
             task = TypeAdapter(ReplayTestTask).validate_json(os.environ[TASK_VARIABLE])
-            await replay_test.prepare(task, self._bucket, folder, Progress())
+            await replay_check.prepare(task, self._bucket, folder, Progress())
             merged = self._bucket.content_of((folder / SCRATCH_SNAPSHOT).read_bytes())
         expected = self._bucket.backups[task.expected].keys
         assert merged.keys == expected, f"the replay of {task.base} differs from {task.expected}"

@@ -14,7 +14,7 @@ from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.api.cluster.status import Bootstrap, EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem, plan_recorder
-from etcd_operator.controllers.schedule.plan.replay_test import find_due_test, last_test_result, plan_replay_test
+from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, last_test_result, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, validated_timetable
 from etcd_operator.controllers.schedule.plan.store_check import checked_store
 from etcd_operator.controllers.schedule.resources import liveness_probe

@@ -7,7 +7,7 @@ from etcd_operator.controllers.schedule.plan.backups import build_backup
 from etcd_operator.controllers.schedule.plan.catalog import find_pause
 from etcd_operator.controllers.schedule.plan.extra_bases import surplus_bases
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
-from etcd_operator.controllers.schedule.plan.replay_test import untested_bases
+from etcd_operator.controllers.schedule.plan.replay_check import untested_bases
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
