@@ -146,7 +146,7 @@ def _jitter(observed: Observation) -> float:
 def is_impaired(state: ClusterState, plan: Plan) -> bool:
     """Whether a cluster that has served clients lacks a member or rejects writes, and the operator may repair it."""
     may_act = not state.observed.cluster.spec.paused and not state.is_blocked(Scope.EVERYTHING)
-    if not may_act or not _has_client_service(state) or state.applied.is_shut_down:
+    if not may_act or not _has_client_service(state) or state.applied.is_hibernated:
         return False
     membership = state.membership
     if membership.unhealthy or membership.learners or not all(map(is_fence, membership.alarms)):
@@ -170,7 +170,7 @@ def _is_blocked(state: ClusterState, plan: Plan, status: EtcdClusterStatus, *, h
 def _has_unfinished_work(state: ClusterState, plan: Plan) -> bool:
     if state.observed.cluster.spec.paused:
         # The status of an unhealthy member still changes over time.
-        return bool(state.membership.unhealthy) and not state.applied.is_shut_down
+        return bool(state.membership.unhealthy) and not state.applied.is_hibernated
     return bool(plan.steps or plan.waiting or state.observed.etcd_request_pause)
 
 

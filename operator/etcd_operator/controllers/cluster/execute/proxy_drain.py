@@ -1,4 +1,4 @@
-"""Makes the proxies stop sending new connections to a member (drain it) while it stops or is in maintenance.
+"""Makes the proxies stop sending new connections to a member (drain it) while it stops or is defragmented.
 
 Draining is best effort. Without it, a new connection can reach a stopping member or an unused address, and then fails
 or is delayed by a second (observed in experiments). The operator sets the member's health in HAProxy to NOLB (no new
@@ -78,7 +78,7 @@ class Proxies:
     async def disconnected(self, member: Endpoint | None) -> AsyncIterator[None]:
         """Drain the member for the duration of the block, and close its open connections.
 
-        A member that stops closes its connections itself. A member in maintenance does not, so its
+        A member that stops closes its connections itself. A member that is being defragmented does not, so its
         connections would stall until two health checks have timed out. Requests in flight fail, and their clients
         reconnect to other members.
         """

@@ -42,7 +42,7 @@ class Need(Enum):
     RUNNING = "the cluster is not hibernated"
     NO_CORRUPTION = "no CORRUPT alarm is active"
     NO_FENCE = "no fence is active"
-    NO_MAINTENANCE = "no member is being defragmented"
+    NO_DEFRAGMENTATION = "no member is being defragmented"
     NO_OUTDATED_MEMBER = "no member has yet to restart"
     HEALTHY = "all members are healthy"
     CAUGHT_UP = "no member lags behind the leader"
@@ -173,7 +173,7 @@ class Action(Enum):
         operation=OperationName.HIBERNATION,
         action="Hibernate with `Forced`",
         waits_for=(*_DATA_OPERATIONS, *_MEMBER_OPERATIONS),
-        needs=(Need.NO_MAINTENANCE,),
+        needs=(Need.NO_DEFRAGMENTATION,),
         note="All members resume from one pod template, so no change may be half done.",
     )
     MOVE_LEADER = Gate(
@@ -228,13 +228,13 @@ def _describe_unmet_need(state: ClusterState, need: Need, members: Sequence[Memb
         case Need.NOT_PAUSED:
             return ["The cluster is paused, because spec.paused is true."] if state.observed.cluster.spec.paused else []
         case Need.RUNNING:
-            return ["The cluster is hibernated."] if state.applied.is_shut_down else []
+            return ["The cluster is hibernated."] if state.applied.is_hibernated else []
         case Need.NO_CORRUPTION:
             return ["The CORRUPT alarm is active."] if membership.has_corruption_alarm else []
         case Need.NO_FENCE:
             return [FENCED_MESSAGE] if membership.fences else []
-        case Need.NO_MAINTENANCE:
-            return [member.maintenance.message for member in members if member.maintenance]
+        case Need.NO_DEFRAGMENTATION:
+            return [member.defragmentation.message for member in members if member.defragmentation]
         case Need.NO_OUTDATED_MEMBER:
             return [f"Member {member.name} must restart first." for member in members_to_restart(state)]
         case Need.HEALTHY:

@@ -401,7 +401,7 @@ def _skipped_rules(state: ClusterState, *, is_status_rejected: bool) -> set[Rule
         skipped.update(rule for rule in RULES if rule.run in (staging.stage_restore, staging.wait_for_restore))
     if state.is_blocked(Scope.DATA_OPERATIONS):
         skipped.update(rule for rule in RULES if Trait.USES_DATA_RECORDS in rule.traits)
-    if state.applied.is_shut_down:
+    if state.applied.is_hibernated:
         skipped.update(rule for rule in RULES[len(PREFLIGHT_RULES) :] if Trait.WHILE_HIBERNATED not in rule.traits)
     elif state.is_active(OperationName.HIBERNATION):
         skipped.update(rule for rule in RULES if Trait.AFTER_RESUME in rule.traits)

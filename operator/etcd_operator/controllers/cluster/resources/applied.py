@@ -186,8 +186,8 @@ class AppliedCluster:
         return self.recovery is not None and self.recovery.active
 
     @property
-    def is_shut_down(self) -> bool:
-        """Whether no pod may run until the user asks for it, as in a hibernation. The pods may still be stopping."""
+    def is_hibernated(self) -> bool:
+        """Whether no pod may run until the user resumes the cluster. The pods may still be stopping."""
         return self.hibernation is not None and self.hibernation.phase == "Hibernated"
 
     @property
@@ -240,7 +240,7 @@ class AppliedCluster:
     @property
     def replicas(self) -> int:
         """The StatefulSet's replicas. They cover the highest ordinal, even while a lower member is being replaced."""
-        if self.stopped_for_restore or self.is_recovering or self.is_shut_down:
+        if self.stopped_for_restore or self.is_recovering or self.is_hibernated:
             return 0
         count = max((self.names.ordinal(member) or 0 for member in self.members), default=-1) + 1
         return count + 1 if self.names.ordinal(self.next_member) == count else count

@@ -105,10 +105,10 @@ def proxy_deployment(applied: AppliedCluster, login: Login) -> Manifest | None:
     """Build the proxy Deployment. During a rollout, a new pod is ready before an old one stops.
 
     `login` must match the Secret. HAProxy reads its credentials and configuration only at startup. A cluster that is
-    shut down has no Deployment.
+    hibernated has no Deployment.
     """
     config = proxy_config_map(applied)
-    if config is None or applied.is_shut_down:
+    if config is None or applied.is_hibernated:
         return None
     metadata = {
         "labels": helper_labels(applied.names.name, "proxy"),

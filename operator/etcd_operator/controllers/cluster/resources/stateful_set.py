@@ -165,7 +165,7 @@ def _probes(spec: EtcdClusterSpec) -> Manifest:
 
     Startup may take long, because the metrics port opens only after the log is replayed.
     Readiness is a linearizable read. It takes three failures, so that an election does not empty the Service.
-    Liveness excludes the read check, because maintenance can block reads for minutes. The operator replaces a
+    Liveness excludes the read check, because a defragmentation can block reads for minutes. The operator replaces a
     member that hangs permanently.
     """
     return {

@@ -46,8 +46,8 @@ Role = Literal["Voter", "Learner"]
 UNREADY_GRACE_PERIOD = timedelta(seconds=5)
 
 
-#: After this time, a member that is still in maintenance makes the cluster Degraded.
-SLOW_MAINTENANCE = timedelta(minutes=10)
+#: After this time, a member that is still being defragmented makes the cluster Degraded.
+SLOW_DEFRAGMENTATION_AFTER = timedelta(minutes=10)
 
 
 #: How far a member's applied index may lag behind the leader's index. etcd accepts a learner at 90% of the index,
@@ -60,8 +60,8 @@ POD_CREATION_TIMEOUT = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Maintenance:
-    """A request of the operator during which a member does not respond. The member may be about to get it."""
+class MemberDefragmentation:
+    """A request to defragment a member, which does not respond meanwhile. The member may be about to get it."""
 
     started_at: datetime
     message: str
@@ -79,7 +79,7 @@ class MemberState:
         unhealthy_message: Complete sentences that explain the reason, or "" if it is healthy.
         problem: The diagnosis of its pod or volume, if any.
         start_delay: Why its pod is slow to start although it has not failed, or "".
-        maintenance: The maintenance that the status records for it, unless it has failed for another reason.
+        defragmentation: The request that the status records for it, unless it has failed for another reason.
         is_loading: It does not respond because it is loading its database, or catching up from the leader's snapshot.
     """
 
@@ -96,7 +96,7 @@ class MemberState:
     unhealthy_message: str
     problem: Problem | None
     start_delay: str
-    maintenance: Maintenance | None
+    defragmentation: MemberDefragmentation | None
     is_loading: bool
     disk: Disk
 
@@ -141,15 +141,15 @@ class MemberState:
         return self.pod.plausible_time(self.running_since, now) if self.pod and self.running_since else None
 
     @property
-    def is_in_maintenance(self) -> bool:
-        """Whether it does not respond because of its maintenance. It is neither healthy nor down."""
-        return self.maintenance is not None and not self.healthy
+    def is_defragmenting(self) -> bool:
+        """Whether it does not respond because it is being defragmented. It is neither healthy nor down."""
+        return self.defragmentation is not None and not self.healthy
 
-    def is_maintenance_slow(self, now: datetime) -> bool:
-        """Whether it still does not respond, although its maintenance should have ended."""
-        return (
-            not self.healthy and self.maintenance is not None and now >= self.maintenance.started_at + SLOW_MAINTENANCE
-        )
+    def is_defragmentation_slow(self, now: datetime) -> bool:
+        """Whether it still does not respond, although its defragmentation should have ended."""
+        if self.healthy or self.defragmentation is None:
+            return False
+        return now >= self.defragmentation.started_at + SLOW_DEFRAGMENTATION_AFTER
 
     def has_problem(self, *reasons: Reason) -> bool:
         return self.problem is not None and self.problem.reason in reasons
@@ -350,11 +350,14 @@ def _evaluate_member(
     if pod and cause and cause.reason == Reason.HEALTH_CHECK_FAILED and problem is None and answer:
         loading = _describe_loading(observed, pod, answer, list_entry)
         cause = member_problem(Reason.POD_STARTING, loading) if loading else cause
-    attempt, maintenance = defragmenting_member(observed), None
+    attempt = defragmenting_member(observed)
+    defragmentation = None
     if attempt and attempt.name == name and (cause is None or _is_defragmenting(observed, attempt, pod, answer)):
-        maintenance = Maintenance(started_at=attempt.started_at, message=describe_defragmenting_member(name))
-    if cause and maintenance:
-        cause = member_problem(Reason.DEFRAGMENTING, maintenance.message)
+        defragmentation = MemberDefragmentation(
+            started_at=attempt.started_at, message=describe_defragmenting_member(name)
+        )
+    if cause and defragmentation:
+        cause = member_problem(Reason.DEFRAGMENTING, defragmentation.message)
     return MemberState(
         name=name,
         pod=pod,
@@ -363,13 +366,13 @@ def _evaluate_member(
         answer=answer,
         list_entry=list_entry,
         healthy=cause is None,
-        down=cause is not None and maintenance is None and _is_down(observed, name, pod, answer),
+        down=cause is not None and defragmentation is None and _is_down(observed, name, pod, answer),
         foreign=foreign,
         unhealthy_reason=cause.reason if cause else "",
         unhealthy_message=cause.message if cause else "",
         problem=problem,
         start_delay=describe_start_delay(pod, problem, observed.at) if cause else "",
-        maintenance=maintenance,
+        defragmentation=defragmentation,
         is_loading=loading is not None,
         disk=observed.disks.get(list_entry.id, Disk()) if list_entry else Disk(),
     )

@@ -81,7 +81,7 @@ def available_condition(state: ClusterState, reports: Reports) -> ConditionState
             return _with_quorum(state, reports)
         case Quorum.LOST:
             return _without_quorum(state)
-        case Quorum.UNKNOWN if all(member.is_in_maintenance for member in members.members):
+        case Quorum.UNKNOWN if all(member.is_defragmenting for member in members.members):
             return _unavailable(members.members[0].unhealthy_reason, members.unhealthy_message)
         case Quorum.UNKNOWN:
             message = f"The operator cannot determine whether clients can write. {members.unhealthy_message}"
@@ -157,9 +157,9 @@ def _is_only_member_restarting(state: ClusterState) -> bool:
 
 
 def is_outage_planned(state: ClusterState, member: MemberState) -> bool:
-    """Whether the member is unavailable because of its maintenance or a rolling restart, and not for too long."""
-    if member.is_in_maintenance:
-        return not member.is_maintenance_slow(state.observed.at)
+    """Whether the member is unavailable because of a defragmentation or a rolling restart, and not for too long."""
+    if member.is_defragmenting:
+        return not member.is_defragmentation_slow(state.observed.at)
     if not is_restarting(state, member) or member.lasting_problem or _is_reported_unhealthy(state, member):
         return False
     pod = member.pod

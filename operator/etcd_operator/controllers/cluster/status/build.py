@@ -215,7 +215,7 @@ def _member_status(state: ClusterState, member: MemberState, reports: Reports, e
     reason, message = member.unhealthy_reason, member.unhealthy_message
     for note in reports.about(member, ReportKind.MEMBER_STATE):
         reason, message = note.reason, note.message
-    if state.applied.is_shut_down and member.pod is None:
+    if state.applied.is_hibernated and member.pod is None:
         member_id = state.applied.member_record(member.name).member_id
         return MemberStatus(name=member.name, id=member_id or None, external=external, reason=reason)
     report = member.report

@@ -81,7 +81,7 @@ def _during_outage(state: ClusterState, reports: Reports, rejection: Problem | N
         return _degraded(Reason.VOLUME_DELETED, at_risk)
     if problem := reports.first(ReportKind.OUTAGE_PROBLEM) or rejection:
         return _degraded(problem.reason, problem.message)
-    if not state.applied.is_shut_down and (problem := first_member_problem(state)):
+    if not state.applied.is_hibernated and (problem := first_member_problem(state)):
         return _degraded(problem.reason, problem.message)
     if request_problem := describe_request_problem(state):
         return _degraded(Reason.CERTIFICATE_NOT_ISSUED, request_problem)
@@ -109,7 +109,7 @@ def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem |
     if members.voter_count % 2 == 0 and members.voter_count < size and members.list is not None:
         message = f"Only {members.voter_count} of {size} members are voters until the membership change is complete."
         return _degraded(Reason.MEMBERS_INCOMPLETE, message)
-    if busy := [member for member in members.unhealthy if member.is_in_maintenance]:
+    if busy := [member for member in members.unhealthy if member.is_defragmenting]:
         return _not_degraded(busy[0].unhealthy_reason, members.unhealthy_message)
     if restarting := [member.name for member in members.unhealthy]:
         return _not_degraded(Reason.RESTARTING_MEMBERS, f"A planned restart of {', '.join(restarting)} is in progress.")

@@ -82,7 +82,7 @@ def _is_settled(
 
     A request that waits keeps the cluster from becoming Ready. That must not delay the rollouts of other clusters.
     """
-    if state.applied.is_shut_down:
+    if state.applied.is_hibernated:
         return True
     if (waiting := reports.first(ReportKind.WAITING)) and progressing.reason == waiting.reason:
         return degraded.status != "True"

@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.controllers.cluster.operations.gates import Action, Need, OperationName, find_blocker
 from etcd_operator.controllers.cluster.resources.records import PendingRestore
-from etcd_operator.controllers.cluster.state.members import Maintenance
+from etcd_operator.controllers.cluster.state.members import MemberDefragmentation
 from etcd_operator.controllers.cluster.state.observation import Observation
 from support import given
 from support.builders import NOW, answer, down, edited, make_applied, make_state, observation, with_answer, with_spec
@@ -75,8 +75,8 @@ WAITING_FOR_NEED = {
     Need.RUNNING: (given.HIBERNATED, {Action.DEFRAGMENT, Action.RESOLVE_NOSPACE}),
     Need.NO_CORRUPTION: (given.CORRUPT, STOPS_A_MEMBER | FREES_SPACE | HEALS),
     Need.NO_FENCE: (given.FENCED, STOPS_A_MEMBER | FREES_SPACE | {Action.MOVE_LEADER}),
-    Need.NO_MAINTENANCE: (
-        given.member("a-2", maintenance=Maintenance(started_at=NOW, message="Busy.")),
+    Need.NO_DEFRAGMENTATION: (
+        given.member("a-2", defragmentation=MemberDefragmentation(started_at=NOW, message="Busy.")),
         {Action.FORCE_HIBERNATION},
     ),
     Need.NO_OUTDATED_MEMBER: (given.cluster(with_changed_option), {Action.RESOLVE_NOSPACE}),

@@ -39,7 +39,7 @@ from etcd_operator.controllers.cluster.operations.workload.rules import (
 from etcd_operator.controllers.cluster.resources.records import Hibernation
 from etcd_operator.controllers.cluster.state.applied.downgrade import requested_downgrade
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.members import POD_CREATION_TIMEOUT, Maintenance
+from etcd_operator.controllers.cluster.state.members import POD_CREATION_TIMEOUT, MemberDefragmentation
 from etcd_operator.controllers.cluster.state.observation import ClusterConsumers
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX
@@ -299,7 +299,9 @@ def may_restart(state: ClusterState) -> bool:
 
 
 @cases(
-    being_defragmented=given.member("a-1", healthy=False, maintenance=Maintenance(started_at=NOW, message="Busy.")),
+    being_defragmented=given.member(
+        "a-1", healthy=False, defragmentation=MemberDefragmentation(started_at=NOW, message="Busy.")
+    ),
     other_member_is_unready=given.unready("a-2"),
     deleted_claim=given.deleted_claim("a-1"),
 )

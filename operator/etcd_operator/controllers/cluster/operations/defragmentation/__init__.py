@@ -1,1 +1,1 @@
-"""Routine maintenance of the members' databases."""
+"""Defragments the members' databases, and disarms the NOSPACE alarm."""

@@ -52,9 +52,9 @@ def _reports(state: ClusterState) -> Iterator[Report]:
             # Report it in advance. The reconcile that sends the request blocks until the request ends.
             message = describe_defragmenting_member(member.name)
             yield Report(ReportKind.MEMBER_STATE, Reason.DEFRAGMENTING, message, member=member.name)
-        if member.maintenance and member.is_maintenance_slow(state.observed.at):
+        if member.defragmentation and member.is_defragmentation_slow(state.observed.at):
             advice = (
-                f"The defragmentation started at {timestamp(member.maintenance.started_at)} and is unusually slow. "
+                f"The defragmentation started at {timestamp(member.defragmentation.started_at)} and is unusually slow. "
                 f"Check the member's disk. To abort the defragmentation, delete pod {member.name}. That keeps the "
                 "data on a persistent volume, but loses in-memory data."
             )

@@ -34,8 +34,8 @@ OBSERVATION_GAP = timedelta(seconds=8)
 #: Problems that a replacement may fix. Only an unexplained exit is likely to be caused by the member's own data.
 #: Other problems need the user's action, or have a known reason to wait.
 REPLACEABLE_REASONS = {Reason.ETCD_EXITED}
-#: After this time, a member that is still in maintenance counts as hung. The operator cannot tell slow from hung.
-MAX_MAINTENANCE = timedelta(hours=1)
+#: After this time, a member that is still being defragmented counts as hung. The operator cannot tell slow from hung.
+DEFRAGMENTATION_TIME_LIMIT = timedelta(hours=1)
 #: How long a new etcd process may take to find the leader and to pass its readiness probe.
 PROCESS_STARTUP = timedelta(seconds=15)
 #: A process that started this recently may be about to become healthy, so it is neither restarted nor replaced.
@@ -161,8 +161,8 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
         return None
     if member.placement.is_unavailable:
         return Remediation.REPLACE
-    if member.maintenance and not member.healthy:
-        if state.observed.at - member.maintenance.started_at < MAX_MAINTENANCE:
+    if member.defragmentation and not member.healthy:
+        if state.observed.at - member.defragmentation.started_at < DEFRAGMENTATION_TIME_LIMIT:
             return None
         return Remediation.REPLACE if state.applied.in_memory else Remediation.RESTART
     if member.pod is None or (member.role == "Learner" and not is_stuck_learner(state, member)):

@@ -92,7 +92,7 @@ def move_slow_leader(state: ClusterState) -> Plan | None:
     candidates = [
         member
         for member in healthy_followers(state)
-        if is_much_faster(member, leader) and member.maintenance is None and not has_failed_as_leader(state, member)
+        if is_much_faster(member, leader) and member.defragmentation is None and not has_failed_as_leader(state, member)
     ]
     move = LeaderMove(at=observed.at, previous_leader_id=id_of(leader), fault="disk")
     return transfer_leadership(state, leader, candidates, move, describe_slow_disk(leader))

@@ -71,7 +71,7 @@ def restart_hung_member(state: ClusterState) -> Plan | None:
         if not _is_dispensable(state, member):
             continue
         applied = state.applied
-        if member.is_in_maintenance:
+        if member.is_defragmenting:
             reason = f"{member.unhealthy_message} That has taken too long, and the restart aborts it."
         else:
             reason = sentences(f"Member {member.name} has not recovered in time.", member.unhealthy_message)

@@ -31,7 +31,7 @@ def _reports(state: ClusterState) -> Iterator[Report]:
         yield report
         if not blocker.transient and migration_fences(state):
             yield replace(report, kind=ReportKind.FAILED)  # The operation that it waits for cannot continue either.
-    if state.applied.is_shut_down:
+    if state.applied.is_hibernated:
         yield _report_shutdown(state)
         yield from _report_problems(state)
         for member in state.membership.members:
@@ -80,7 +80,7 @@ def _describe_shutdown(state: ClusterState) -> str | None:
 
 def _status_fields(state: ClusterState) -> dict[str, object]:
     fields: dict[str, object] = {"resumed_at": _resumed_at(state)}
-    if state.applied.is_shut_down:
+    if state.applied.is_hibernated:
         fields["pending_changes"] = _changes_after_resume(state)
     return fields
 

@@ -63,7 +63,7 @@ def _record(state: ClusterState, hibernation: Hibernation | None, reason: str) -
 
 
 def _is_requested(state: ClusterState) -> bool:
-    return state.observed.cluster.spec.hibernation != "Disabled" and not state.applied.is_shut_down
+    return state.observed.cluster.spec.hibernation != "Disabled" and not state.applied.is_hibernated
 
 
 def hibernation_blocker(state: ClusterState) -> Problem | None:

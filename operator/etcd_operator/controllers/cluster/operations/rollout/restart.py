@@ -125,8 +125,8 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
             return blocker  # An outdated pod can still restart with its current version.
     if member.cannot_run or _needs_new_spec_for_pod(state, member):
         return _unproven_spec_blocker(state, member)
-    if member.is_in_maintenance:
-        return Blocker(Need.NO_MAINTENANCE, member.unhealthy_message)
+    if member.is_defragmenting:
+        return Blocker(Need.NO_DEFRAGMENTATION, member.unhealthy_message)
     if state.version_mismatch and state.applied.hash_of(member.name) != state.applied.target_hash:
         return Blocker(None, state.version_mismatch)
     blocker = find_blocker(state, action, exempt=[member])

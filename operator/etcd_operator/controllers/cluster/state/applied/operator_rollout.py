@@ -93,7 +93,7 @@ def _has_outdated_proxies(observed: Observation, applied: AppliedCluster) -> boo
     deployment = observed.objects.deployments.get(applied.names.proxy)
     if not applied.proxy.enabled or config is None or deployment is None or proxy_template_problems(applied.proxy):
         return False
-    if applied.is_shut_down:
+    if applied.is_hibernated:
         return False  # The Deployment is about to be deleted.
     if deployment.template.annotations.get(LOGIN_DIGEST, "") != applied.login_digest:
         return False  # Neither a renewal nor closing the endpoint can wait.

@@ -38,10 +38,10 @@ def test_member_is_not_defragmented(change: Change) -> None:
 )
 def test_failure_of_the_member_ends_its_defragmentation(change: Change) -> None:
     assert_prevents(change, running_defragmentation, RUNNING + given.silent("a-1"))
-    assert_prevents(change, lambda state: state.membership.members[1].is_in_maintenance, RUNNING + given.silent("a-1"))
+    assert_prevents(change, lambda state: state.membership.members[1].is_defragmenting, RUNNING + given.silent("a-1"))
 
 
-def test_member_in_maintenance_is_down_only_with_proof() -> None:
+def test_defragmenting_member_is_down_only_with_proof() -> None:
     base = RUNNING + given.silent("a-1") + given.unready("a-1")
     assert_causes(given.silent("a-1", ErrorKind.REFUSED), lambda state: state.membership.members[1].down, base)
 
@@ -62,6 +62,6 @@ def succeeded(**attempt: str) -> Change:
     return given.observed(last_result=RequestResult(attempt=current.model_copy(update=attempt), error=None))
 
 
-def test_result_of_another_attempt_does_not_end_the_maintenance() -> None:
+def test_result_of_another_attempt_does_not_end_the_defragmentation() -> None:
     base = RUNNING + given.silent("a-1") + succeeded()
-    assert_prevents(succeeded(name="a-2"), lambda state: not state.membership.members[1].is_in_maintenance, base)
+    assert_prevents(succeeded(name="a-2"), lambda state: not state.membership.members[1].is_defragmenting, base)

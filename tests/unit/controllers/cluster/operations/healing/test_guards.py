@@ -26,7 +26,7 @@ from etcd_operator.controllers.cluster.operations.healing.replacement import (
 from etcd_operator.controllers.cluster.operations.membership.leadership import MAX_MOVES_FOR_FAULTS
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.disks import Disk
-from etcd_operator.controllers.cluster.state.members import Maintenance
+from etcd_operator.controllers.cluster.state.members import MemberDefragmentation
 from etcd_operator.controllers.cluster.state.observation import LeaderMove, NodeAvailability
 from etcd_operator.core.kube.timestamps import timestamp
 from support import given
@@ -201,7 +201,9 @@ def test_leader_is_not_moved_for_a_leaderless_member(change: Change) -> None:
 @cases(
     unhealthy_leader=given.silent("a-0"),
     recent_move=given.observed(leader_moves=(LeaderMove(at=NOW, previous_leader_id=1),)),
-    follower_in_maintenance=given.member("a-1", maintenance=Maintenance(started_at=NOW, message="Busy.")),
+    follower_being_defragmented=given.member(
+        "a-1", defragmentation=MemberDefragmentation(started_at=NOW, message="Busy.")
+    ),
     follower_failed_as_leader=given.observed(
         leader_moves=(LeaderMove(at=NOW - MOVE_INTERVAL, previous_leader_id=0x11, fault="disk"),)
     ),
