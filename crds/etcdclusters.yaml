@@ -1043,7 +1043,7 @@ spec:
                   x-kubernetes-validations:
                     - fieldPath: .service.type
                       message: must be ClusterIP while spec.proxy.enabled is false. For external access, enable
-                        the proxy or set spec.access.memberExposure to NodePort
+                        the proxy or set spec.network.memberExposure to NodePort
                       rule: self.enabled || self.service.type == 'ClusterIP'
                   properties:
                     enabled:
@@ -1224,20 +1224,23 @@ spec:
                     service:
                       type: ClusterIP
                       ipFamilyPolicy: PreferDualStack
-                access:
+                network:
                   description: Network access to the cluster.
                   type: object
                   properties:
-                    networkPolicy:
-                      description: |-
-                        Whether the operator creates NetworkPolicies (Managed) or not (Disabled).
+                    policy:
+                      description: The NetworkPolicies that enforce from, metricsFrom and backupsTo.
+                      type: object
+                      properties:
+                        enabled:
+                          description: |-
+                            Whether the operator creates NetworkPolicies.
 
-                        The policies restrict both ingress and egress. A sidecar that opens its own connections needs an additional policy.
-                      type: string
-                      enum:
-                        - Managed
-                        - Disabled
-                      default: Managed
+                            The policies restrict both ingress and egress. A sidecar that opens its own connections needs an additional policy.
+                          type: boolean
+                          default: true
+                      default:
+                        enabled: true
                     from:
                       description: Clients that may connect to the proxies and members, in addition to bound API
                         servers. If empty, all sources are allowed. Traffic through a node port or load balancer
@@ -1392,17 +1395,6 @@ spec:
                                   x-kubernetes-validations:
                                     - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
                                       rule: isCIDR(self)
-                    bindingNamespaces:
-                      description: Other namespaces whose ApiServerBindings may use this cluster. They receive a
-                        copy of its client Secret.
-                      type: array
-                      maxItems: 256
-                      x-kubernetes-list-type: set
-                      items:
-                        type: string
-                        minLength: 1
-                        maxLength: 63
-                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                     memberExposure:
                       description: |-
                         How individual members are exposed: inside the Kubernetes cluster only (Internal), or on a port of every node (NodePort). External addresses appear in status.members.
@@ -1723,8 +1715,20 @@ spec:
                                     - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
                                       rule: isCIDR(self)
                   default:
-                    networkPolicy: Managed
+                    policy:
+                      enabled: true
                     memberExposure: Internal
+                bindingNamespaces:
+                  description: Other namespaces whose ApiServerBindings may use this cluster. They receive a copy
+                    of its client Secret.
+                  type: array
+                  maxItems: 256
+                  x-kubernetes-list-type: set
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                 clients:
                   description: |-
                     Applications that each receive a certificate or a password in a Secret, also in other namespaces that opt in.
@@ -1885,7 +1889,7 @@ spec:
                         from:
                           description: Sources that the NetworkPolicy admits to this endpoint. It always admits
                             the pods of this namespace that have the label externaletcd.io/client-of=<cluster>.
-                            spec.access.from does not apply.
+                            spec.network.from does not apply.
                           type: array
                           maxItems: 32
                           x-kubernetes-list-type: atomic
@@ -2514,7 +2518,7 @@ spec:
                           rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet,
                             isSet)'
                         - fieldPath: .backupRef
-                          message: cannot be combined with name, time or revision. To recover later writes, use
+                          message: cannot be combined with name, time or revision. To restore later writes, use
                             scheduleRef or store
                           rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
                         - fieldPath: .snapshot
@@ -2863,7 +2867,7 @@ spec:
                           description: |-
                             Name of a stored backup, which is that of the EtcdBackup that created it.
 
-                            With time or revision, the recovery starts from this backup and adds the writes that were recorded after it.
+                            With time or revision, the restore starts from this backup and adds the writes that were recorded after it.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -2897,13 +2901,13 @@ spec:
                               type: boolean
                               default: false
                         time:
-                          description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                          description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
                             continuous backup.
                           type: string
                           format: date-time
                           maxLength: 64
                         revision:
-                          description: Recover all writes up to and including this etcd revision.
+                          description: Restore all writes up to and including this etcd revision.
                           type: integer
                           minimum: 1
                           maximum: 9007199254740992
@@ -3003,8 +3007,9 @@ spec:
                   service:
                     type: ClusterIP
                     ipFamilyPolicy: PreferDualStack
-                access:
-                  networkPolicy: Managed
+                network:
+                  policy:
+                    enabled: true
                   memberExposure: Internal
                 accessControl:
                   enabled: false
@@ -3204,7 +3209,7 @@ spec:
                         type: string
                         maxLength: 4096
                       external:
-                        description: Client address of the member outside the Kubernetes cluster. See spec.access.memberExposure.
+                        description: Client address of the member outside the Kubernetes cluster. See spec.network.memberExposure.
                         type: string
                         maxLength: 512
                       unhealthySince:

@@ -105,7 +105,7 @@ spec:
                     - message: must specify exactly one of backupRef, scheduleRef or store
                       rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
                     - fieldPath: .backupRef
-                      message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                      message: cannot be combined with name, time or revision. To restore later writes, use scheduleRef
                         or store
                       rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
                     - fieldPath: .snapshot
@@ -455,7 +455,7 @@ spec:
                       description: |-
                         Name of a stored backup, which is that of the EtcdBackup that created it.
 
-                        With time or revision, the recovery starts from this backup and adds the writes that were recorded after it.
+                        With time or revision, the restore starts from this backup and adds the writes that were recorded after it.
                       type: string
                       minLength: 1
                       maxLength: 253
@@ -488,13 +488,13 @@ spec:
                           type: boolean
                           default: false
                     time:
-                      description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                      description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
                         continuous backup.
                       type: string
                       format: date-time
                       maxLength: 64
                     revision:
-                      description: Recover all writes up to and including this etcd revision.
+                      description: Restore all writes up to and including this etcd revision.
                       type: integer
                       minimum: 1
                       maximum: 9007199254740992

@@ -239,7 +239,7 @@ spec:
                     type: string
                   namespace:
                     description: Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster
-                      in another namespace must list the binding's namespace in spec.access.bindingNamespaces.
+                      in another namespace must list the binding's namespace in spec.bindingNamespaces.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -321,12 +321,12 @@ spec:
                   All of those bindings must set this field, and must have the same clusterRef and overrides.'
                 type: boolean
               stackedEtcd:
-                default: Keep
+                default: Retain
                 description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
                   them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
-                  and keeps the data directory. Returning to Keep does not start them again.'
+                  and keeps the data directory. Returning to Retain does not start them again.'
                 enum:
-                - Keep
+                - Retain
                 - Retire
                 type: string
               target:
@@ -436,7 +436,7 @@ spec:
               rule: '!has(self.target.manual) || self.deletionPolicy != ''Revert'''
             - fieldPath: .stackedEtcd
               message: may be Retire only with spec.target.kubeadm
-              rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
+              rule: self.stackedEtcd == 'Retain' || has(self.target.kubeadm)
             - fieldPath: .overrides
               message: 'must name another EtcdCluster than spec.clusterRef: remove the entry to store Events there'
               rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
@@ -460,9 +460,9 @@ spec:
                   were up to date.
                 maxLength: 512
                 type: string
-              clusterUID:
-                description: UID of the target cluster's kube-system namespace, recorded on first use. No other
-                  cluster can be bound.
+              clusterID:
+                description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
+                  and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
                 maxLength: 512
                 type: string
               conditions:
@@ -521,11 +521,6 @@ spec:
                   The binding then does not treat the API server as new, even after its pods are gone.
                 enum:
                 - Unknown
-                type: string
-              etcdClusterID:
-                description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
-                  and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
-                maxLength: 512
                 type: string
               instances:
                 description: Status of each kube-apiserver pod.
@@ -629,8 +624,8 @@ spec:
                 items:
                   description: An EtcdCluster that the API server uses for Events.
                   properties:
-                    etcdClusterID:
-                      description: ID of the etcd cluster that has the Events, like status.etcdClusterID.
+                    clusterID:
+                      description: ID of the etcd cluster that has the Events, like status.clusterID.
                       maxLength: 512
                       type: string
                     name:
@@ -713,6 +708,11 @@ spec:
                 type: object
               target:
                 description: Short name of the target, such as deployment/kube-apiserver.
+                maxLength: 512
+                type: string
+              targetUID:
+                description: UID of the target cluster's kube-system namespace, recorded on first use. No other
+                  cluster can be bound.
                 maxLength: 512
                 type: string
             type: object
@@ -1698,7 +1698,7 @@ spec:
                 default:
                   enabled: false
                   interval: 10s
-                description: Recording of every revision, which allows a restore to any moment in status.recoveryWindows.
+                description: Recording of every revision, which allows a restore to any moment in status.restoreWindows.
                 properties:
                   enabled:
                     default: false
@@ -2362,7 +2362,7 @@ spec:
               conditions:
                 description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                   Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the store
-                  has passed its test. With spec.continuous, the latest writes must also be recoverable.'
+                  has passed its test. With spec.continuous, the latest writes must also be restorable.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -2517,11 +2517,11 @@ spec:
                 - Suspended
                 - Invalid
                 type: string
-              recoveryWindows:
+              restoreWindows:
                 description: The periods to which spec.continuous allows a restore, oldest first. Only the latest
                   32 are listed.
                 items:
-                  description: A period in which every moment can be recovered.
+                  description: A period in which every moment can be restored.
                   properties:
                     afterHibernation:
                       description: Whether the cluster was hibernated before this window, so that the gap is expected.
@@ -2531,12 +2531,12 @@ spec:
                       maxLength: 512
                       type: string
                     end:
-                      description: Latest time that can be recovered. It is omitted while the window grows.
+                      description: Latest time that can be restored. It is omitted while the window grows.
                       format: date-time
                       maxLength: 64
                       type: string
                     start:
-                      description: Earliest time that can be recovered.
+                      description: Earliest time that can be restored.
                       format: date-time
                       maxLength: 64
                       type: string
@@ -2635,9 +2635,6 @@ spec:
             type: object
           spec:
             default:
-              access:
-                memberExposure: Internal
-                networkPolicy: Managed
               accessControl:
                 enabled: false
                 passwordLogin:
@@ -2656,6 +2653,10 @@ spec:
                 pullPolicy: IfNotPresent
                 repository: gcr.io/etcd-development/etcd
               members: 3
+              network:
+                memberExposure: Internal
+                policy:
+                  enabled: true
               options:
                 autoCompaction:
                   mode: Periodic
@@ -2701,513 +2702,6 @@ spec:
               version: 3.7.3
             description: Desired state of the etcd cluster.
             properties:
-              access:
-                default:
-                  memberExposure: Internal
-                  networkPolicy: Managed
-                description: Network access to the cluster.
-                properties:
-                  backupsTo:
-                    description: 'Destinations that backup and restore pods may connect to: the object store, and
-                      the service that issues its credentials. For an EtcdMigration, also list its source etcd.
-                      If empty, all destinations are allowed.'
-                    items:
-                      description: A source or destination of traffic, as in a NetworkPolicy.
-                      properties:
-                        ipBlock:
-                          description: Selects addresses that do not belong to pods.
-                          properties:
-                            cidr:
-                              description: IP address range in CIDR notation, such as 192.0.2.0/24.
-                              maxLength: 64
-                              minLength: 1
-                              type: string
-                              x-kubernetes-validations:
-                              - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
-                                rule: isCIDR(self)
-                            except:
-                              description: Ranges to exclude. They must be within cidr.
-                              items:
-                                maxLength: 64
-                                minLength: 1
-                                type: string
-                                x-kubernetes-validations:
-                                - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
-                                  rule: isCIDR(self)
-                              maxItems: 32
-                              type: array
-                              x-kubernetes-list-type: atomic
-                          required:
-                          - cidr
-                          type: object
-                          x-kubernetes-validations:
-                          - fieldPath: .except
-                            message: must be within cidr
-                            rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
-                              || cidr(self.cidr).containsCIDR(each))'
-                        namespaceSelector:
-                          description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
-                          properties:
-                            matchExpressions:
-                              description: Label selector requirements that must all match.
-                              items:
-                                description: A label selector requirement.
-                                properties:
-                                  key:
-                                    description: Label key that the requirement applies to.
-                                    maxLength: 316
-                                    minLength: 1
-                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                                    type: string
-                                  operator:
-                                    description: 'Relationship between the key and the values: In, NotIn, Exists
-                                      or DoesNotExist.'
-                                    enum:
-                                    - In
-                                    - NotIn
-                                    - Exists
-                                    - DoesNotExist
-                                    type: string
-                                  values:
-                                    description: Label values. Required for In and NotIn. Must be empty for Exists
-                                      and DoesNotExist.
-                                    items:
-                                      maxLength: 63
-                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                      type: string
-                                    maxItems: 32
-                                    type: array
-                                    x-kubernetes-list-type: atomic
-                                required:
-                                - key
-                                - operator
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .values
-                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
-                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
-                                    > 0)
-                              maxItems: 16
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            matchLabels:
-                              additionalProperties:
-                                maxLength: 63
-                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                type: string
-                              description: Label keys and values that must all match.
-                              maxProperties: 16
-                              type: object
-                          type: object
-                        podSelector:
-                          description: Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector
-                            selects.
-                          properties:
-                            matchExpressions:
-                              description: Label selector requirements that must all match.
-                              items:
-                                description: A label selector requirement.
-                                properties:
-                                  key:
-                                    description: Label key that the requirement applies to.
-                                    maxLength: 316
-                                    minLength: 1
-                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                                    type: string
-                                  operator:
-                                    description: 'Relationship between the key and the values: In, NotIn, Exists
-                                      or DoesNotExist.'
-                                    enum:
-                                    - In
-                                    - NotIn
-                                    - Exists
-                                    - DoesNotExist
-                                    type: string
-                                  values:
-                                    description: Label values. Required for In and NotIn. Must be empty for Exists
-                                      and DoesNotExist.
-                                    items:
-                                      maxLength: 63
-                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                      type: string
-                                    maxItems: 32
-                                    type: array
-                                    x-kubernetes-list-type: atomic
-                                required:
-                                - key
-                                - operator
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .values
-                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
-                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
-                                    > 0)
-                              maxItems: 16
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            matchLabels:
-                              additionalProperties:
-                                maxLength: 63
-                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                type: string
-                              description: Label keys and values that must all match.
-                              maxProperties: 16
-                              type: object
-                          type: object
-                      type: object
-                      x-kubernetes-validations:
-                      - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
-                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
-                    maxItems: 32
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  bindingNamespaces:
-                    description: Other namespaces whose ApiServerBindings may use this cluster. They receive a copy
-                      of its client Secret.
-                    items:
-                      maxLength: 63
-                      minLength: 1
-                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                      type: string
-                    maxItems: 256
-                    type: array
-                    x-kubernetes-list-type: set
-                  from:
-                    description: Clients that may connect to the proxies and members, in addition to bound API servers.
-                      If empty, all sources are allowed. Traffic through a node port or load balancer may have a
-                      node's IP address as its source.
-                    items:
-                      description: A source or destination of traffic, as in a NetworkPolicy.
-                      properties:
-                        ipBlock:
-                          description: Selects addresses that do not belong to pods.
-                          properties:
-                            cidr:
-                              description: IP address range in CIDR notation, such as 192.0.2.0/24.
-                              maxLength: 64
-                              minLength: 1
-                              type: string
-                              x-kubernetes-validations:
-                              - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
-                                rule: isCIDR(self)
-                            except:
-                              description: Ranges to exclude. They must be within cidr.
-                              items:
-                                maxLength: 64
-                                minLength: 1
-                                type: string
-                                x-kubernetes-validations:
-                                - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
-                                  rule: isCIDR(self)
-                              maxItems: 32
-                              type: array
-                              x-kubernetes-list-type: atomic
-                          required:
-                          - cidr
-                          type: object
-                          x-kubernetes-validations:
-                          - fieldPath: .except
-                            message: must be within cidr
-                            rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
-                              || cidr(self.cidr).containsCIDR(each))'
-                        namespaceSelector:
-                          description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
-                          properties:
-                            matchExpressions:
-                              description: Label selector requirements that must all match.
-                              items:
-                                description: A label selector requirement.
-                                properties:
-                                  key:
-                                    description: Label key that the requirement applies to.
-                                    maxLength: 316
-                                    minLength: 1
-                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                                    type: string
-                                  operator:
-                                    description: 'Relationship between the key and the values: In, NotIn, Exists
-                                      or DoesNotExist.'
-                                    enum:
-                                    - In
-                                    - NotIn
-                                    - Exists
-                                    - DoesNotExist
-                                    type: string
-                                  values:
-                                    description: Label values. Required for In and NotIn. Must be empty for Exists
-                                      and DoesNotExist.
-                                    items:
-                                      maxLength: 63
-                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                      type: string
-                                    maxItems: 32
-                                    type: array
-                                    x-kubernetes-list-type: atomic
-                                required:
-                                - key
-                                - operator
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .values
-                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
-                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
-                                    > 0)
-                              maxItems: 16
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            matchLabels:
-                              additionalProperties:
-                                maxLength: 63
-                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                type: string
-                              description: Label keys and values that must all match.
-                              maxProperties: 16
-                              type: object
-                          type: object
-                        podSelector:
-                          description: Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector
-                            selects.
-                          properties:
-                            matchExpressions:
-                              description: Label selector requirements that must all match.
-                              items:
-                                description: A label selector requirement.
-                                properties:
-                                  key:
-                                    description: Label key that the requirement applies to.
-                                    maxLength: 316
-                                    minLength: 1
-                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                                    type: string
-                                  operator:
-                                    description: 'Relationship between the key and the values: In, NotIn, Exists
-                                      or DoesNotExist.'
-                                    enum:
-                                    - In
-                                    - NotIn
-                                    - Exists
-                                    - DoesNotExist
-                                    type: string
-                                  values:
-                                    description: Label values. Required for In and NotIn. Must be empty for Exists
-                                      and DoesNotExist.
-                                    items:
-                                      maxLength: 63
-                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                      type: string
-                                    maxItems: 32
-                                    type: array
-                                    x-kubernetes-list-type: atomic
-                                required:
-                                - key
-                                - operator
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .values
-                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
-                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
-                                    > 0)
-                              maxItems: 16
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            matchLabels:
-                              additionalProperties:
-                                maxLength: 63
-                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                type: string
-                              description: Label keys and values that must all match.
-                              maxProperties: 16
-                              type: object
-                          type: object
-                      type: object
-                      x-kubernetes-validations:
-                      - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
-                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
-                    maxItems: 32
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  memberExposure:
-                    default: Internal
-                    description: 'How individual members are exposed: inside the Kubernetes cluster only (Internal),
-                      or on a port of every node (NodePort). External addresses appear in status.members.
-
-
-                      An API server in another cluster needs NodePort if its ApiServerBinding sets endpoints to
-                      Members. The server certificates then include node addresses; see spec.proxy.service.type.
-                      If spec.tls.client.mode is Disabled, clients cannot verify which etcd answers on a member
-                      or proxy node port, so use node ports only on trusted networks.'
-                    enum:
-                    - Internal
-                    - NodePort
-                    type: string
-                  metricsFrom:
-                    description: 'Sources, such as Prometheus, that may read member and proxy metrics and the HAProxy
-                      statistics page.
-
-
-                      The operator and the namespaces in its METRICS_NAMESPACES setting are always allowed.'
-                    items:
-                      description: A source or destination of traffic, as in a NetworkPolicy.
-                      properties:
-                        ipBlock:
-                          description: Selects addresses that do not belong to pods.
-                          properties:
-                            cidr:
-                              description: IP address range in CIDR notation, such as 192.0.2.0/24.
-                              maxLength: 64
-                              minLength: 1
-                              type: string
-                              x-kubernetes-validations:
-                              - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
-                                rule: isCIDR(self)
-                            except:
-                              description: Ranges to exclude. They must be within cidr.
-                              items:
-                                maxLength: 64
-                                minLength: 1
-                                type: string
-                                x-kubernetes-validations:
-                                - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
-                                  rule: isCIDR(self)
-                              maxItems: 32
-                              type: array
-                              x-kubernetes-list-type: atomic
-                          required:
-                          - cidr
-                          type: object
-                          x-kubernetes-validations:
-                          - fieldPath: .except
-                            message: must be within cidr
-                            rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
-                              || cidr(self.cidr).containsCIDR(each))'
-                        namespaceSelector:
-                          description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
-                          properties:
-                            matchExpressions:
-                              description: Label selector requirements that must all match.
-                              items:
-                                description: A label selector requirement.
-                                properties:
-                                  key:
-                                    description: Label key that the requirement applies to.
-                                    maxLength: 316
-                                    minLength: 1
-                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                                    type: string
-                                  operator:
-                                    description: 'Relationship between the key and the values: In, NotIn, Exists
-                                      or DoesNotExist.'
-                                    enum:
-                                    - In
-                                    - NotIn
-                                    - Exists
-                                    - DoesNotExist
-                                    type: string
-                                  values:
-                                    description: Label values. Required for In and NotIn. Must be empty for Exists
-                                      and DoesNotExist.
-                                    items:
-                                      maxLength: 63
-                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                      type: string
-                                    maxItems: 32
-                                    type: array
-                                    x-kubernetes-list-type: atomic
-                                required:
-                                - key
-                                - operator
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .values
-                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
-                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
-                                    > 0)
-                              maxItems: 16
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            matchLabels:
-                              additionalProperties:
-                                maxLength: 63
-                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                type: string
-                              description: Label keys and values that must all match.
-                              maxProperties: 16
-                              type: object
-                          type: object
-                        podSelector:
-                          description: Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector
-                            selects.
-                          properties:
-                            matchExpressions:
-                              description: Label selector requirements that must all match.
-                              items:
-                                description: A label selector requirement.
-                                properties:
-                                  key:
-                                    description: Label key that the requirement applies to.
-                                    maxLength: 316
-                                    minLength: 1
-                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
-                                    type: string
-                                  operator:
-                                    description: 'Relationship between the key and the values: In, NotIn, Exists
-                                      or DoesNotExist.'
-                                    enum:
-                                    - In
-                                    - NotIn
-                                    - Exists
-                                    - DoesNotExist
-                                    type: string
-                                  values:
-                                    description: Label values. Required for In and NotIn. Must be empty for Exists
-                                      and DoesNotExist.
-                                    items:
-                                      maxLength: 63
-                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                      type: string
-                                    maxItems: 32
-                                    type: array
-                                    x-kubernetes-list-type: atomic
-                                required:
-                                - key
-                                - operator
-                                type: object
-                                x-kubernetes-validations:
-                                - fieldPath: .values
-                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
-                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
-                                    > 0)
-                              maxItems: 16
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            matchLabels:
-                              additionalProperties:
-                                maxLength: 63
-                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
-                                type: string
-                              description: Label keys and values that must all match.
-                              maxProperties: 16
-                              type: object
-                          type: object
-                      type: object
-                      x-kubernetes-validations:
-                      - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
-                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
-                    maxItems: 32
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  networkPolicy:
-                    default: Managed
-                    description: 'Whether the operator creates NetworkPolicies (Managed) or not (Disabled).
-
-
-                      The policies restrict both ingress and egress. A sidecar that opens its own connections needs
-                      an additional policy.'
-                    enum:
-                    - Managed
-                    - Disabled
-                    type: string
-                type: object
               accessControl:
                 default:
                   enabled: false
@@ -3247,7 +2741,7 @@ spec:
                         type: boolean
                       from:
                         description: Sources that the NetworkPolicy admits to this endpoint. It always admits the
-                          pods of this namespace that have the label externaletcd.io/client-of=<cluster>. spec.access.from
+                          pods of this namespace that have the label externaletcd.io/client-of=<cluster>. spec.network.from
                           does not apply.
                         items:
                           description: A source or destination of traffic, as in a NetworkPolicy.
@@ -3425,6 +2919,17 @@ spec:
                 - '3.5'
                 - '3.6'
                 type: string
+              bindingNamespaces:
+                description: Other namespaces whose ApiServerBindings may use this cluster. They receive a copy
+                  of its client Secret.
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: set
               bootstrap:
                 default:
                   startEmptyIfNoBackup: false
@@ -3479,14 +2984,14 @@ spec:
                         description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                          With time or revision, the recovery starts from this backup and adds the writes that were
+                          With time or revision, the restore starts from this backup and adds the writes that were
                           recorded after it.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                         type: string
                       revision:
-                        description: Recover all writes up to and including this etcd revision.
+                        description: Restore all writes up to and including this etcd revision.
                         maximum: 9007199254740992
                         minimum: 1
                         type: integer
@@ -3853,7 +3358,7 @@ spec:
                           rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
                             isSet)'
                       time:
-                        description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                        description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
                           continuous backup.
                         format: date-time
                         maxLength: 64
@@ -3863,7 +3368,7 @@ spec:
                     - message: must specify exactly one of backupRef, scheduleRef or store
                       rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
                     - fieldPath: .backupRef
-                      message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                      message: cannot be combined with name, time or revision. To restore later writes, use scheduleRef
                         or store
                       rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
                     - fieldPath: .snapshot
@@ -4312,6 +3817,506 @@ spec:
                 - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation to
                     Enabled'
                   rule: self >= 1
+              network:
+                default:
+                  memberExposure: Internal
+                  policy:
+                    enabled: true
+                description: Network access to the cluster.
+                properties:
+                  backupsTo:
+                    description: 'Destinations that backup and restore pods may connect to: the object store, and
+                      the service that issues its credentials. For an EtcdMigration, also list its source etcd.
+                      If empty, all destinations are allowed.'
+                    items:
+                      description: A source or destination of traffic, as in a NetworkPolicy.
+                      properties:
+                        ipBlock:
+                          description: Selects addresses that do not belong to pods.
+                          properties:
+                            cidr:
+                              description: IP address range in CIDR notation, such as 192.0.2.0/24.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                rule: isCIDR(self)
+                            except:
+                              description: Ranges to exclude. They must be within cidr.
+                              items:
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                  rule: isCIDR(self)
+                              maxItems: 32
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                          x-kubernetes-validations:
+                          - fieldPath: .except
+                            message: must be within cidr
+                            rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
+                              || cidr(self.cidr).containsCIDR(each))'
+                        namespaceSelector:
+                          description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements that must all match.
+                              items:
+                                description: A label selector requirement.
+                                properties:
+                                  key:
+                                    description: Label key that the requirement applies to.
+                                    maxLength: 316
+                                    minLength: 1
+                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                    type: string
+                                  operator:
+                                    description: 'Relationship between the key and the values: In, NotIn, Exists
+                                      or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Label values. Required for In and NotIn. Must be empty for Exists
+                                      and DoesNotExist.
+                                    items:
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                      type: string
+                                    maxItems: 32
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .values
+                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                    > 0)
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                type: string
+                              description: Label keys and values that must all match.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                        podSelector:
+                          description: Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector
+                            selects.
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements that must all match.
+                              items:
+                                description: A label selector requirement.
+                                properties:
+                                  key:
+                                    description: Label key that the requirement applies to.
+                                    maxLength: 316
+                                    minLength: 1
+                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                    type: string
+                                  operator:
+                                    description: 'Relationship between the key and the values: In, NotIn, Exists
+                                      or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Label values. Required for In and NotIn. Must be empty for Exists
+                                      and DoesNotExist.
+                                    items:
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                      type: string
+                                    maxItems: 32
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .values
+                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                    > 0)
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                type: string
+                              description: Label keys and values that must all match.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
+                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  from:
+                    description: Clients that may connect to the proxies and members, in addition to bound API servers.
+                      If empty, all sources are allowed. Traffic through a node port or load balancer may have a
+                      node's IP address as its source.
+                    items:
+                      description: A source or destination of traffic, as in a NetworkPolicy.
+                      properties:
+                        ipBlock:
+                          description: Selects addresses that do not belong to pods.
+                          properties:
+                            cidr:
+                              description: IP address range in CIDR notation, such as 192.0.2.0/24.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                rule: isCIDR(self)
+                            except:
+                              description: Ranges to exclude. They must be within cidr.
+                              items:
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                  rule: isCIDR(self)
+                              maxItems: 32
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                          x-kubernetes-validations:
+                          - fieldPath: .except
+                            message: must be within cidr
+                            rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
+                              || cidr(self.cidr).containsCIDR(each))'
+                        namespaceSelector:
+                          description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements that must all match.
+                              items:
+                                description: A label selector requirement.
+                                properties:
+                                  key:
+                                    description: Label key that the requirement applies to.
+                                    maxLength: 316
+                                    minLength: 1
+                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                    type: string
+                                  operator:
+                                    description: 'Relationship between the key and the values: In, NotIn, Exists
+                                      or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Label values. Required for In and NotIn. Must be empty for Exists
+                                      and DoesNotExist.
+                                    items:
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                      type: string
+                                    maxItems: 32
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .values
+                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                    > 0)
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                type: string
+                              description: Label keys and values that must all match.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                        podSelector:
+                          description: Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector
+                            selects.
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements that must all match.
+                              items:
+                                description: A label selector requirement.
+                                properties:
+                                  key:
+                                    description: Label key that the requirement applies to.
+                                    maxLength: 316
+                                    minLength: 1
+                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                    type: string
+                                  operator:
+                                    description: 'Relationship between the key and the values: In, NotIn, Exists
+                                      or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Label values. Required for In and NotIn. Must be empty for Exists
+                                      and DoesNotExist.
+                                    items:
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                      type: string
+                                    maxItems: 32
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .values
+                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                    > 0)
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                type: string
+                              description: Label keys and values that must all match.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
+                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  memberExposure:
+                    default: Internal
+                    description: 'How individual members are exposed: inside the Kubernetes cluster only (Internal),
+                      or on a port of every node (NodePort). External addresses appear in status.members.
+
+
+                      An API server in another cluster needs NodePort if its ApiServerBinding sets endpoints to
+                      Members. The server certificates then include node addresses; see spec.proxy.service.type.
+                      If spec.tls.client.mode is Disabled, clients cannot verify which etcd answers on a member
+                      or proxy node port, so use node ports only on trusted networks.'
+                    enum:
+                    - Internal
+                    - NodePort
+                    type: string
+                  metricsFrom:
+                    description: 'Sources, such as Prometheus, that may read member and proxy metrics and the HAProxy
+                      statistics page.
+
+
+                      The operator and the namespaces in its METRICS_NAMESPACES setting are always allowed.'
+                    items:
+                      description: A source or destination of traffic, as in a NetworkPolicy.
+                      properties:
+                        ipBlock:
+                          description: Selects addresses that do not belong to pods.
+                          properties:
+                            cidr:
+                              description: IP address range in CIDR notation, such as 192.0.2.0/24.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
+                              x-kubernetes-validations:
+                              - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                rule: isCIDR(self)
+                            except:
+                              description: Ranges to exclude. They must be within cidr.
+                              items:
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
+                                  rule: isCIDR(self)
+                              maxItems: 32
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                          x-kubernetes-validations:
+                          - fieldPath: .except
+                            message: must be within cidr
+                            rule: '!has(self.except) || !isCIDR(self.cidr) || self.except.all(each, !isCIDR(each)
+                              || cidr(self.cidr).containsCIDR(each))'
+                        namespaceSelector:
+                          description: Selects namespaces by label. An empty selector ({}) selects all namespaces.
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements that must all match.
+                              items:
+                                description: A label selector requirement.
+                                properties:
+                                  key:
+                                    description: Label key that the requirement applies to.
+                                    maxLength: 316
+                                    minLength: 1
+                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                    type: string
+                                  operator:
+                                    description: 'Relationship between the key and the values: In, NotIn, Exists
+                                      or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Label values. Required for In and NotIn. Must be empty for Exists
+                                      and DoesNotExist.
+                                    items:
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                      type: string
+                                    maxItems: 32
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .values
+                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                    > 0)
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                type: string
+                              description: Label keys and values that must all match.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                        podSelector:
+                          description: Selects pods in the EtcdCluster's namespace, or in the namespaces that namespaceSelector
+                            selects.
+                          properties:
+                            matchExpressions:
+                              description: Label selector requirements that must all match.
+                              items:
+                                description: A label selector requirement.
+                                properties:
+                                  key:
+                                    description: Label key that the requirement applies to.
+                                    maxLength: 316
+                                    minLength: 1
+                                    pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                                    type: string
+                                  operator:
+                                    description: 'Relationship between the key and the values: In, NotIn, Exists
+                                      or DoesNotExist.'
+                                    enum:
+                                    - In
+                                    - NotIn
+                                    - Exists
+                                    - DoesNotExist
+                                    type: string
+                                  values:
+                                    description: Label values. Required for In and NotIn. Must be empty for Exists
+                                      and DoesNotExist.
+                                    items:
+                                      maxLength: 63
+                                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                      type: string
+                                    maxItems: 32
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                                x-kubernetes-validations:
+                                - fieldPath: .values
+                                  message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                                  rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values)
+                                    > 0)
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 63
+                                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                                type: string
+                              description: Label keys and values that must all match.
+                              maxProperties: 16
+                              type: object
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: must specify either ipBlock, or at least one of podSelector and namespaceSelector
+                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  policy:
+                    default:
+                      enabled: true
+                    description: The NetworkPolicies that enforce from, metricsFrom and backupsTo.
+                    properties:
+                      enabled:
+                        default: true
+                        description: 'Whether the operator creates NetworkPolicies.
+
+
+                          The policies restrict both ingress and egress. A sidecar that opens its own connections
+                          needs an additional policy.'
+                        type: boolean
+                    type: object
+                type: object
               objectMetadata:
                 description: Labels and annotations for generated objects, such as PersistentVolumeClaims, Services
                   and Secrets.
@@ -5199,7 +5204,7 @@ spec:
                 x-kubernetes-validations:
                 - fieldPath: .service.type
                   message: must be ClusterIP while spec.proxy.enabled is false. For external access, enable the
-                    proxy or set spec.access.memberExposure to NodePort
+                    proxy or set spec.network.memberExposure to NodePort
                   rule: self.enabled || self.service.type == 'ClusterIP'
               recovery:
                 default:
@@ -6139,7 +6144,7 @@ spec:
                       maxLength: 32
                       x-kubernetes-int-or-string: true
                     external:
-                      description: Client address of the member outside the Kubernetes cluster. See spec.access.memberExposure.
+                      description: Client address of the member outside the Kubernetes cluster. See spec.network.memberExposure.
                       maxLength: 512
                       type: string
                     fsyncLatency:
@@ -7135,14 +7140,14 @@ spec:
                     description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                      With time or revision, the recovery starts from this backup and adds the writes that were
-                      recorded after it.'
+                      With time or revision, the restore starts from this backup and adds the writes that were recorded
+                      after it.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                     type: string
                   revision:
-                    description: Recover all writes up to and including this etcd revision.
+                    description: Restore all writes up to and including this etcd revision.
                     maximum: 9007199254740992
                     minimum: 1
                     type: integer
@@ -7504,7 +7509,7 @@ spec:
                       rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
                         isSet)'
                   time:
-                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
+                    description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
                       backup.
                     format: date-time
                     maxLength: 64
@@ -7514,7 +7519,7 @@ spec:
                 - message: must specify exactly one of backupRef, scheduleRef or store
                   rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
                 - fieldPath: .backupRef
-                  message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                  message: cannot be combined with name, time or revision. To restore later writes, use scheduleRef
                     or store
                   rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
                 - fieldPath: .snapshot
@@ -9030,14 +9035,14 @@ spec:
                     description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                      With time or revision, the recovery starts from this backup and adds the writes that were
-                      recorded after it.'
+                      With time or revision, the restore starts from this backup and adds the writes that were recorded
+                      after it.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
                     type: string
                   revision:
-                    description: Recover all writes up to and including this etcd revision.
+                    description: Restore all writes up to and including this etcd revision.
                     maximum: 9007199254740992
                     minimum: 1
                     type: integer
@@ -9399,7 +9404,7 @@ spec:
                       rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
                         isSet)'
                   time:
-                    description: Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
+                    description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
                       backup.
                     format: date-time
                     maxLength: 64
@@ -9409,7 +9414,7 @@ spec:
                 - message: must specify exactly one of backupRef, scheduleRef or store
                   rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
                 - fieldPath: .backupRef
-                  message: cannot be combined with name, time or revision. To recover later writes, use scheduleRef
+                  message: cannot be combined with name, time or revision. To restore later writes, use scheduleRef
                     or store
                   rule: '!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)'
                 - fieldPath: .snapshot

@@ -69,7 +69,7 @@ def _data_options(
     schedule: str | None, store: Path | None, backup: str | None, identity: str | None, *, flag: str, value: str | None
 ) -> DataOptions:
     """Check the flags that select data. `flag` is the one that takes a time or a revision, and `value` its value."""
-    from kubectl_etcd.model.recovery_windows import parse_target
+    from kubectl_etcd.model.restore_windows import parse_target
 
     if schedule and store:
         raise BadParameter("Specify either --schedule or --store.")
@@ -238,7 +238,7 @@ def backups(
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
-    """List backups, with the newest last, and the periods that continuous backup can recover.
+    """List backups, with the newest last, and the periods that continuous backup can restore.
 
     By default, the command lists the EtcdBackups, including those of a deleted cluster.
 

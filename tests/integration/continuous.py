@@ -205,7 +205,7 @@ class Lab:
         query = Query(cluster=KnownCluster(key=cluster), schedule=SCHEDULE if cluster else "", target=target)
         return await select_point(query, self.store)
 
-    async def recover(self, target: Target, *, cluster: str = "") -> Contents:
+    async def restore_to(self, target: Target, *, cluster: str = "") -> Contents:
         """Select and replay the target, and return what an etcd serves from the result."""
         point = await self.select(target, cluster)
         revision = point["replayed_revision"] or point["revision"]

@@ -121,7 +121,7 @@ def safety_snapshot(*, name: str, phase: str, message: str) -> EtcdBackup:
 
 def store_run(report: dict[str, Any] | None = None, **metadata: str) -> StoreRun:
     """Build a task whose pod has ended with the report, or still runs if there is none."""
-    task = StoreTask(name="store", store=LOCATION.store, arguments=(), settings=HelperSpec(), access=None)
+    task = StoreTask(name="store", store=LOCATION.store, arguments=(), settings=HelperSpec(), network=None)
     raw = task.build_pod("operator:1", {"uid": "u-pod", "creationTimestamp": LONG_AGO, **metadata})
     pod = Pod({**raw, "status": status_with_sidecar(raw, report)})
     return StoreRun(owner=EtcdRestore.model_validate(manifest()), task=task, image="operator:1", pod=pod)

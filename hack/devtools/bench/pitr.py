@@ -213,7 +213,7 @@ class _Replays:
             store=self.store,
             backup=self.base,
             settings=helper_settings(spec),
-            access=None,
+            network=None,
             revision=revision,
             cluster=spec,
         )

@@ -41,7 +41,7 @@ class ClusterReference(ApiModel):
     """Name of the EtcdCluster."""
     namespace: Annotated[str, Field(min_length=1, max_length=63)] | None = None
     """Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster in another namespace must list
-    the binding's namespace in spec.access.bindingNamespaces.
+    the binding's namespace in spec.bindingNamespaces.
     """
 
 
@@ -191,7 +191,7 @@ class ApiServerBindingSpec(ApiModel):
             field_path=".deletionPolicy",
         ),
         Rule(
-            "self.stackedEtcd == 'Keep' || has(self.target.kubeadm)",
+            "self.stackedEtcd == 'Retain' || has(self.target.kubeadm)",
             "may be Retire only with spec.target.kubeadm",
             field_path=".stackedEtcd",
         ),
@@ -242,10 +242,10 @@ class ApiServerBindingSpec(ApiModel):
     """Customizations for the pod that edits the manifest on each node of a kubeadm target. The pod runs as root in the
     target cluster, so it inherits nothing from the EtcdCluster.
     """
-    stacked_etcd: Literal["Keep", "Retire"] = "Keep"
+    stacked_etcd: Literal["Retain", "Retire"] = "Retain"
     """What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops them once all API servers use
-    the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd and keeps the data directory. Returning to Keep
-    does not start them again.
+    the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd and keeps the data directory. Returning to
+    Retain does not start them again.
     """
 
 
@@ -280,8 +280,8 @@ class OverrideStatus(ApiModel):
     """Name of the EtcdCluster."""
     servers: Annotated[tuple[ShortText, ...], Truncated(32), Field(json_schema_extra=ATOMIC)] = ()
     """The addresses of the EtcdCluster in --etcd-servers-overrides."""
-    etcd_cluster_id: Annotated[ShortText | None, Field(alias="etcdClusterID")] = None
-    """ID of the etcd cluster that has the Events, like status.etcdClusterID."""
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
+    """ID of the etcd cluster that has the Events, like status.clusterID."""
 
 
 class StrayWrites(ApiModel):
@@ -343,9 +343,9 @@ class ApiServerBindingStatus(ResourceStatus):
     """Digest of the trusted CA bundle, recorded the last time that all instances were bound."""
     certificate_digest: ShortText | None = None
     """Digest of the client certificate, recorded the last time that all control plane nodes were up to date."""
-    cluster_uid: Annotated[ShortText | None, Field(alias="clusterUID")] = None
+    target_uid: Annotated[ShortText | None, Field(alias="targetUID")] = None
     """UID of the target cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
-    etcd_cluster_id: Annotated[ShortText | None, Field(alias="etcdClusterID")] = None
+    cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """ID of the etcd cluster that has the API server's data. It follows restores, recoveries and migrations. If the
     EtcdCluster is created again with other data, the binding refuses it.
     """

@@ -19,15 +19,15 @@ class Continuous(ApiModel):
     """How often new revisions are stored. A disaster can lose the writes of one interval."""
 
 
-class RecoveryWindow(ApiModel):
-    """A period in which every moment can be recovered."""
+class RestoreWindow(ApiModel):
+    """A period in which every moment can be restored."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]
     """etcd's cluster ID in hexadecimal. Every restore and quorum recovery changes it."""
     start: Time
-    """Earliest time that can be recovered."""
+    """Earliest time that can be restored."""
     end: Time | None = None
-    """Latest time that can be recovered. It is omitted while the window grows."""
+    """Latest time that can be restored. It is omitted while the window grows."""
     after_hibernation: bool | None = None
     """Whether the cluster was hibernated before this window, so that the gap is expected."""
 

@@ -19,7 +19,7 @@ from etcd_operator.api.base import (
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cel import immutable, min_duration
 from etcd_operator.api.cluster.resources import ResourceRequirements
-from etcd_operator.api.continuous import Continuous, RecoveryWindow, ReplayTest
+from etcd_operator.api.continuous import Continuous, ReplayTest, RestoreWindow
 from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
@@ -33,7 +33,7 @@ SCHEDULE_LABEL = "externaletcd.io/schedule"
 #: The name is used as a label value and, with a timestamp appended, as the name of EtcdBackups and their Jobs.
 MAX_SCHEDULE_NAME_LENGTH = 42
 
-MAX_RECOVERY_WINDOWS = 32
+MAX_RESTORE_WINDOWS = 32
 
 _ScheduleDuration = Annotated[Duration, min_duration("1m", "90m or 336h")]
 
@@ -77,7 +77,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     store: Store
     """Storage for the backups. A new or changed store is tested at once."""
     continuous: Continuous = Field(default_factory=Continuous)
-    """Recording of every revision, which allows a restore to any moment in status.recoveryWindows."""
+    """Recording of every revision, which allows a restore to any moment in status.restoreWindows."""
     encryption: Encryption | None = None
     """Encrypts new backups. Existing backups keep their recipients. If omitted, backups are not encrypted."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
@@ -163,8 +163,8 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     history in the store. They need not have an EtcdBackup. The best one or two are listed for each etcd cluster ID.
     While this is set, no backup expires.
     """
-    recovery_windows: (
-        Annotated[tuple[RecoveryWindow, ...], Truncated(MAX_RECOVERY_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
+    restore_windows: (
+        Annotated[tuple[RestoreWindow, ...], Truncated(MAX_RESTORE_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
     ) = None
     """The periods to which spec.continuous allows a restore, oldest first. Only the latest 32 are listed."""
     last_replay_test: ReplayTest | None = None
@@ -178,7 +178,7 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     conditions: Conditions = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
     problem needs attention. Ready: the phase is Suspended, or it is Active and the store has passed its test. With
-    spec.continuous, the latest writes must also be recoverable.
+    spec.continuous, the latest writes must also be restorable.
     """
 
 

@@ -21,7 +21,7 @@ class Source(ApiModel):
         exactly_one_of("backupRef", "scheduleRef", "store"),
         Rule(
             "!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)",
-            "cannot be combined with name, time or revision. To recover later writes, use scheduleRef or store",
+            "cannot be combined with name, time or revision. To restore later writes, use scheduleRef or store",
             field_path=".backupRef",
         ),
         Rule(
@@ -50,19 +50,19 @@ class Source(ApiModel):
     name: BackupName | None = None
     """Name of a stored backup, which is that of the EtcdBackup that created it.
 
-    With time or revision, the recovery starts from this backup and adds the writes that were recorded after it.
+    With time or revision, the restore starts from this backup and adds the writes that were recorded after it.
     """
     snapshot: SnapshotFile | None = None
     """A snapshot file in store to import, instead of a backup that this operator created."""
     time: Time | None = None
-    """Recover all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous backup."""
+    """Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous backup."""
     # Helm and the API server read the limit as a float, which is exact up to this value.
     revision: Annotated[int, Field(ge=1, le=2**53)] | None = None
-    """Recover all writes up to and including this etcd revision."""
+    """Restore all writes up to and including this etcd revision."""
 
     @property
     def is_latest(self) -> bool:
-        """Whether the source has no point, and so means the newest recoverable revision."""
+        """Whether the source has no point, and so means the newest restorable revision."""
         return not (self.backup_ref or self.name or self.snapshot or self.time or self.revision)
 
     @property

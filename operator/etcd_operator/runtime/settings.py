@@ -47,7 +47,7 @@ class Settings(BaseSettings):
     #: Comma-separated namespaces to watch. Empty means all namespaces.
     watch_namespaces: Annotated[tuple[DnsLabel, ...], NoDecode, BeforeValidator(_split_names)] = ()
     #: Comma-separated namespaces whose pods may read the metrics of all members and proxies. See also
-    #: `spec.access.metricsFrom`.
+    #: `spec.network.metricsFrom`.
     metrics_namespaces: Annotated[tuple[DnsLabel, ...], NoDecode, BeforeValidator(_split_names)] = ()
     #: Comma-separated CIDRs in which the operator may connect to the etcd that a hosted API server used before its
     #: ApiServerBinding. Pods in the binding's namespace are always allowed. Anyone who can create an ApiServerBinding

@@ -34,7 +34,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         zones = pool.submit(_zones, kubectl, cluster)
         operators = pool.submit(_operators, kubectl)
         related = _Related(kubectl, cluster)
-        namespaces = sorted({cluster.metadata.namespace, *cluster.spec.access.binding_namespaces})
+        namespaces = sorted({cluster.metadata.namespace, *cluster.spec.binding_namespaces})
         reads = {namespace: pool.submit(related.read, ApiServerBinding, namespace) for namespace in namespaces}
     # Pydantic builds a model when it is first used, which is not safe in several threads.
     groups = [

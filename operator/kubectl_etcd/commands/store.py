@@ -31,7 +31,7 @@ from kubectl_etcd.commands.temporary import run_agent
 from kubectl_etcd.errors import CommandError, break_after_commands
 from kubectl_etcd.files import read_store
 from kubectl_etcd.model.arguments import Output
-from kubectl_etcd.model.recovery_windows import windows_of
+from kubectl_etcd.model.restore_windows import windows_of
 from kubectl_etcd.model.sources import Inventory, Place, restore_command
 from kubectl_etcd.model.stored_backups import describe_latest, stored_backup_table
 
@@ -81,7 +81,7 @@ def list_stored_backups(
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
         raise CommandError(f"{count} of {len(backups)} backups cannot be restored.")
     if damaged:
-        raise CommandError(f"The recovery windows omit these damaged segments: {list_names(damaged)}.")
+        raise CommandError(f"The restore windows omit these damaged segments: {list_names(damaged)}.")
 
 
 def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: bool, output: Output | None) -> None:
@@ -89,7 +89,7 @@ def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: boo
     if output:
         items = [json.loads(backup.to_json()) for backup in catalog.backups]
         periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
-        print(terminal.serialize({"items": items, "recoveryWindows": periods}, output))
+        print(terminal.serialize({"items": items, "restoreWindows": periods}, output))
     elif catalog.backups:
         latest = select(catalog, query, now)
         print(terminal.render(stored_backup_table(catalog.backups, latest, now, is_verified=is_verified)))
@@ -111,7 +111,7 @@ def read_catalog(
         store=store,
         arguments=("list", "--verify") if verify else ("list",),
         settings=helper_settings(spec),
-        access=spec.access,
+        network=spec.network,
     )
     deadline = _VERIFY_DEADLINE_SECONDS if verify else _LIST_DEADLINE_SECONDS
     pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)

@@ -81,7 +81,7 @@ def backup_pod(
         backup=backup.location.stored_name,
         arguments=("usage",),
         settings=helper_settings(spec),
-        access=spec.access,
+        network=spec.network,
         task=UsageTask(prefixes=known_prefixes(cluster)),
         identity=identity_secret,
     )

@@ -350,9 +350,9 @@ def test_cross_namespace_binding_needs_permission_and_reverts_on_delete(hosted: 
         hosted.cluster.apply(*before)
         binding = binding_of(guest, "guest")
         binding.apply(clusterRef={"name": "a", "namespace": hosted.namespace}, prefix="/guest", deletionPolicy="Revert")
-        binding.wait_reason("NamespaceNotAllowed", f"Add {namespace} to its spec.access.bindingNamespaces")
+        binding.wait_reason("NamespaceNotAllowed", f"Add {namespace} to its spec.bindingNamespaces")
         assert hosted.cluster.get("secrets", namespace, "guest-etcd-client") is None
-        etcd.apply(proxy=PROXY, tls=TLS, access={"bindingNamespaces": [namespace]})
+        etcd.apply(proxy=PROXY, tls=TLS, bindingNamespaces=[namespace])
         binding.wait_reason("Bound", f"EtcdCluster a in namespace {hosted.namespace}", timeout=ROLLOUT_TIMEOUT_SECONDS)
         guest.put("theirs")
         assert "theirs" not in hosted.names()

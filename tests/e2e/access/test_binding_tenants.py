@@ -58,7 +58,7 @@ def test_tenant_cannot_reserve_prefix_or_read_data(etcd: Etcd, tenant: str) -> N
 
 def test_rotation_that_a_guest_stalls_is_reported_and_can_be_forced(etcd: Etcd, tenant: str) -> None:
     tls = {"client": {"rotationGracePeriod": "1s", "bindingTimeout": "5s"}}
-    etcd.create(members=1, tls=tls, access={"bindingNamespaces": [tenant]})
+    etcd.create(members=1, tls=tls, bindingNamespaces=[tenant])
     add_api_server_that_never_starts(etcd.cluster, tenant)
     binding = Binding(cluster=etcd.cluster, namespace=tenant)
     binding.apply(clusterRef={"name": "a", "namespace": etcd.namespace})
@@ -75,7 +75,7 @@ def test_rotation_that_a_guest_stalls_is_reported_and_can_be_forced(etcd: Etcd, 
 
 
 def test_tenant_that_bound_after_the_base_keeps_its_prefix(etcd: Etcd, tenant: str, s3: S3Server) -> None:
-    etcd.create(members=1, accessControl={"enabled": True}, access={"bindingNamespaces": [tenant]})
+    etcd.create(members=1, accessControl={"enabled": True}, bindingNamespaces=[tenant])
     wait_enforced(etcd)
     for number in range(5):  # Otherwise, the tenant's write would double the revision, which starts an extra base.
         etcd.etcdctl("put", "/other/key", str(number))

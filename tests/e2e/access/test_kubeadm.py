@@ -26,7 +26,7 @@ pytestmark = pytest.mark.slow
 NAME = "tenant"
 HOW_TO = ROOT / "docs" / "content" / "how-to"
 NODES = [f"{NAME}-{number}" for number in (1, 2, 3)]
-SPEC: dict[str, Any] = {"proxy": {"service": {"type": "NodePort"}}, "access": {"memberExposure": "NodePort"}}
+SPEC: dict[str, Any] = {"proxy": {"service": {"type": "NodePort"}}, "network": {"memberExposure": "NodePort"}}
 #: Seconds for three API servers to be restarted one after the other on a busy machine.
 ROLLOUT_TIMEOUT_SECONDS = 400.0
 #: Rate-limits connections, so that a reachability check passes but an API server cannot start.

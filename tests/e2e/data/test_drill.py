@@ -247,7 +247,7 @@ def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd:
             target = (datetime.now(UTC) - timedelta(seconds=5)).replace(microsecond=0)
             send_request(hosted, "DELETE", SHOP)
             informer.wait(lambda names: not names, timeout=60)
-        assert "Recoverable" in plugin.run("backups", "a")
+        assert "Restorable" in plugin.run("backups", "a")
 
         plugin.run("restore", "a", "--to", timestamp(target), "--name=undo", "--yes", "--wait")
         informer.wait(lambda names: names == everything, timeout=60)

@@ -69,7 +69,7 @@ def etcd(installed: Cluster, operator_image: str) -> Iterator[Etcd]:
         shared.create(
             members=1,
             proxy={**proxies.PROXY, "service": {"type": "NodePort"}},
-            access={
+            network={
                 "memberExposure": "NodePort",
                 "metricsFrom": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
             },
@@ -207,9 +207,9 @@ def test_unrelated_pods_cannot_reach_the_peer_port(etcd: Etcd) -> None:
         expect_access(etcd, (namespace, "unrelated"), members(etcd), allowed=[CLIENT], denied=[PEER, METRICS])
 
     unrelated = (etcd.namespace, "unrelated")
-    etcd.patch({"spec": {"access": {"from": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}]}}})
+    etcd.patch({"spec": {"network": {"from": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}]}}})
     expect_access(etcd, unrelated, members(etcd), allowed=[], denied=[CLIENT])
     expect_access(etcd, unrelated, list(proxies.proxies(etcd).values()), allowed=[], denied=[CLIENT, STATS])
 
-    etcd.patch({"spec": {"access": {"networkPolicy": "Disabled"}}})
+    etcd.patch({"spec": {"network": {"policy": {"enabled": False}}}})
     expect_access(etcd, unrelated, members(etcd), allowed=[CLIENT, PEER, METRICS], denied=[])

@@ -36,7 +36,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS
 from integration.support import until
-from kubectl_etcd.model.recovery_windows import windows_of
+from kubectl_etcd.model.restore_windows import windows_of
 from support.encryption import IDENTITY, RECIPIENT
 
 pytestmark = pytest.mark.slow
@@ -50,7 +50,7 @@ async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.F
 
 async def refusal(lab: Lab, target: Target, code: ErrorCode) -> str:
     with pytest.raises(AgentError) as raised:
-        await lab.recover(target)
+        await lab.restore_to(target)
     assert (raised.value.code, raised.value.retryable) == (code, False)
     return str(raised.value)
 
@@ -64,7 +64,7 @@ async def test_replay_reproduces_keys_revisions_and_leases(lab: Lab) -> None:
         await lab.write_randomly(source, 200)
         last = await lab.wait_until_stored()
     for revision in (base.latest_revision, source.randrange(base.latest_revision, last), last):
-        assert await lab.recover(Target(revision=revision)) == await lab.contents(revision)
+        assert await lab.restore_to(Target(revision=revision)) == await lab.contents(revision)
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -84,8 +84,8 @@ async def test_replay_equals_the_next_base_across_a_compaction(lab: Lab) -> None
     await lab.store.put(f"{second.name}.json", replace(second, hash=replace(second.hash, value=1)).to_json().encode())
     with pytest.raises(AgentError, match="keys hash to"):
         await lab.test_segments(first, second)
-    await refusal(lab, Target(revision=first.revision + 1), ErrorCode.TARGET_NOT_RECOVERABLE)
-    assert await lab.recover(Target(revision=second.revision)) == await lab.contents(second.revision)
+    await refusal(lab, Target(revision=first.revision + 1), ErrorCode.TARGET_NOT_RESTORABLE)
+    assert await lab.restore_to(Target(revision=second.revision)) == await lab.contents(second.revision)
 
 
 async def test_time_selects_the_last_revision_before_it(lab: Lab) -> None:
@@ -99,10 +99,10 @@ async def test_time_selects_the_last_revision_before_it(lab: Lab) -> None:
         await asyncio.sleep(1.1)
         await lab.put(b"last")
         await lab.wait_until_stored()
-    assert await lab.recover(Target(time=time)) == await lab.contents(before)
+    assert await lab.restore_to(Target(time=time)) == await lab.contents(before)
     for outside in (time - timedelta(hours=1), time + timedelta(hours=1)):
-        assert "The nearest recoverable point is 20" in await refusal(
-            lab, Target(time=outside), ErrorCode.TARGET_NOT_RECOVERABLE
+        assert "The nearest restorable point is 20" in await refusal(
+            lab, Target(time=outside), ErrorCode.TARGET_NOT_RESTORABLE
         )
 
 
@@ -114,7 +114,7 @@ async def test_revision_with_more_events_than_etcd_allows_is_not_split(lab: Lab)
         await lab.delete(b"many/")
         last = await lab.put(b"after")
         await lab.wait_until_stored()
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_leases_that_expire_before_the_comparison_do_not_fail_the_test(lab: Lab) -> None:
@@ -139,7 +139,7 @@ async def test_overlapping_recorders_and_a_restart_leave_no_gap(lab: Lab) -> Non
     await lab.write_randomly(source, 30)
     async with lab.recording():
         last = await lab.wait_until_stored()
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_time_while_no_recorder_ran_is_refused(lab: Lab) -> None:
@@ -151,8 +151,8 @@ async def test_time_while_no_recorder_ran_is_refused(lab: Lab) -> None:
     time = datetime.now(UTC)
     async with lab.recording():
         await asyncio.sleep(2.1)
-    assert "nearest recoverable points are" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RECOVERABLE)
-    assert await lab.recover(Target(revision=missed)) == await lab.contents(missed)
+    assert "nearest restorable points are" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RESTORABLE)
+    assert await lab.restore_to(Target(revision=missed)) == await lab.contents(missed)
 
 
 async def test_compaction_leaves_a_gap_until_the_next_base(lab: Lab) -> None:
@@ -165,11 +165,11 @@ async def test_compaction_leaves_a_gap_until_the_next_base(lab: Lab) -> None:
     async with lab.recording():
         await lab.put(b"after")
         await lab.wait_until_stored()
-        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
+        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RESTORABLE)
         await lab.back_up()
         last = await lab.put(b"last")
         await lab.wait_until_stored()
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 @pytest.mark.parametrize("fault", ["deleted", "damaged"])
@@ -179,11 +179,11 @@ async def test_unusable_segment_is_never_skipped(lab: Lab, fault: str) -> None:
         revisions = [(await lab.put(b"key"), await lab.wait_until_stored())[0] for _ in range(3)]
     path = next(lab.segment_folder.glob(f"*.{revisions[1]:019d}-{revisions[1]:019d}.*"))
     path.unlink() if fault == "deleted" else path.write_bytes(path.read_bytes()[:-1])
-    code = ErrorCode.TARGET_NOT_RECOVERABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
+    code = ErrorCode.TARGET_NOT_RESTORABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
     # The first replay marks a damaged segment, so that it becomes a known gap.
-    for target, error in ((Target(), code), (Target(revision=revisions[2]), ErrorCode.TARGET_NOT_RECOVERABLE)):
-        assert re.search(rf"nearest recoverable point.*revision {revisions[0]}\.", await refusal(lab, target, error))
-    assert await lab.recover(Target(revision=revisions[0])) == await lab.contents(revisions[0])
+    for target, error in ((Target(), code), (Target(revision=revisions[2]), ErrorCode.TARGET_NOT_RESTORABLE)):
+        assert re.search(rf"nearest restorable point.*revision {revisions[0]}\.", await refusal(lab, target, error))
+    assert await lab.restore_to(Target(revision=revisions[0])) == await lab.contents(revisions[0])
 
 
 async def test_encrypted_segments_need_the_key(lab: Lab) -> None:
@@ -195,7 +195,7 @@ async def test_encrypted_segments_need_the_key(lab: Lab) -> None:
     assert all(path.read_bytes().startswith(b"age-") for path in lab.segment_folder.iterdir())
     await refusal(lab, Target(), ErrorCode.DECRYPTION_KEY_MISSING)
     lab.mount_identity(IDENTITY)
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_store_outage_bounds_memory_and_loses_nothing(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -213,7 +213,7 @@ async def test_store_outage_bounds_memory_and_loses_nothing(lab: Lab, monkeypatc
         lab.segment_folder.unlink()
         hidden.rename(lab.segment_folder)
         await lab.wait_until_stored()
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_store_that_hangs_is_named_as_the_cause(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -303,7 +303,7 @@ async def test_recording_continues_after_etcd_restarts(lab: Lab) -> None:
         await lab.etcd.wait_until_healthy()
         last = await lab.put(b"after")
         await lab.wait_until_stored()
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_pruning_keeps_what_the_remaining_base_needs(lab: Lab) -> None:
@@ -317,16 +317,16 @@ async def test_pruning_keeps_what_the_remaining_base_needs(lab: Lab) -> None:
     await prune(PruneTask(schedule=SCHEDULE, timeline=span.timeline, revision=base.revision), lab.store)
     (remaining,) = (await read_recording(lab.store, SCHEDULE)).spans
     assert (remaining.first_revision, remaining.last_revision) == (base.revision, last)
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_schedule_of_another_namespace_with_the_same_name_is_no_source(lab: Lab) -> None:
     async with lab.recording():
         await lab.back_up()
         last = await lab.wait_until_stored(await lab.put(b"key"))
-    assert await lab.recover(Target(revision=last), cluster="ns/a") == await lab.contents(last)
+    assert await lab.restore_to(Target(revision=last), cluster="ns/a") == await lab.contents(last)
     with pytest.raises(AgentError, match="No period is recorded"):
-        await lab.recover(Target(revision=last), cluster="other/a")
+        await lab.restore_to(Target(revision=last), cluster="other/a")
 
 
 @pytest.mark.parametrize("is_readable", [True, False])
@@ -338,11 +338,11 @@ async def test_latest_point_never_omits_a_more_recent_backup(lab: Lab, is_readab
     await asyncio.sleep(1.1)
     newer = await lab.back_up("successor" if is_readable else SCHEDULE)
     if is_readable:
-        assert await lab.recover(Target()) == await lab.contents()
+        assert await lab.restore_to(Target()) == await lab.contents()
         return
     await lab.store.put(f"{newer.name}.json", b"{")
     with pytest.raises(AgentError, match=newer.name) as raised:
-        await lab.recover(Target())
+        await lab.restore_to(Target())
     assert raised.value.code is ErrorCode.BACKUP_AMBIGUOUS
 
 
@@ -365,7 +365,7 @@ async def test_base_with_writes_after_the_target_is_refused(lab: Lab) -> None:
         await asyncio.sleep(2.1)
     skewed = replace(base, completed_at=timestamp(time - timedelta(minutes=1)))
     await lab.store.put(f"{base.name}.json", skewed.to_json().encode())
-    assert "clocks" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RECOVERABLE)
+    assert "clocks" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RESTORABLE)
 
 
 async def test_compaction_at_the_first_revision_passes_the_test(lab: Lab) -> None:
@@ -431,11 +431,11 @@ async def test_revision_that_changes_a_key_twice_is_a_gap(lab: Lab) -> None:
         before = await lab.wait_until_stored(await lab.put(b"before"))
         await lab.transact(nested(put), nested(delete))
         await lab.wait_until_stored()
-        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RECOVERABLE)
+        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RESTORABLE)
         await asyncio.sleep(1.1)
         await lab.back_up()
         last = await lab.wait_until_stored(await lab.put(b"after"))
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
 async def test_replay_reads_the_segments_of_a_retired_key(lab: Lab) -> None:
@@ -446,7 +446,7 @@ async def test_replay_reads_the_segments_of_a_retired_key(lab: Lab) -> None:
             last = await lab.wait_until_stored(await lab.put(b"key"))
     lab.mount_identity(f"{retired}\n{IDENTITY}")
     stored = sorted(lab.segment_folder.parent.rglob("*"))
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)
     assert sorted(lab.segment_folder.parent.rglob("*")) == stored
 
 
@@ -471,4 +471,4 @@ async def test_latest_point_ignores_the_backup_of_a_stale_member(lab: Lab) -> No
     later = timestamp(datetime.now(UTC) + timedelta(seconds=2))
     without_quorum = replace(stale, started_at=later, completed_at=later, confirmed=False)
     await lab.store.put(f"{stale.name}.json", without_quorum.to_json().encode())
-    assert await lab.recover(Target()) == await lab.contents(last)
+    assert await lab.restore_to(Target()) == await lab.contents(last)

@@ -1,4 +1,4 @@
-"""A recovered etcd has the owners that its key prefixes had at the recovered revision, and the users of the base."""
+"""A restored etcd has the owners that its key prefixes had at the restored revision, and the users of the base."""
 
 import asyncio
 import contextlib
@@ -59,7 +59,7 @@ async def add_tenant_user(etcd: LocalEtcd) -> None:
 
 
 @contextlib.asynccontextmanager
-async def recovered(lab: Lab, base: BackupManifest, revision: int) -> AsyncIterator[LocalEtcd]:
+async def restored(lab: Lab, base: BackupManifest, revision: int) -> AsyncIterator[LocalEtcd]:
     """Yield another etcd that runs on the merged snapshot."""
     folder = Path(tempfile.mkdtemp(dir=lab.folder))
     await fetch(lab.store, base.name, folder / "snapshot.db", target=MergeTarget(revision=revision))
@@ -76,7 +76,7 @@ async def recovered(lab: Lab, base: BackupManifest, revision: int) -> AsyncItera
 
 
 async def roles_at(lab: Lab, base: BackupManifest, revision: int) -> frozenset[str]:
-    async with recovered(lab, base, revision) as etcd:
+    async with restored(lab, base, revision) as etcd:
         return await etcd.client.role_names(etcd.endpoint("m0"))
 
 
@@ -95,7 +95,7 @@ async def test_tenant_that_bound_after_the_base_owns_its_keys(lab: Lab, has_auth
         await add_tenant_user(lab.etcd)
         first_write = await lab.wait_until_stored(await lab.put(b"/shared/a"))
     assert await roles_at(lab, base, before) == set()
-    async with recovered(lab, base, first_write) as etcd:
+    async with restored(lab, base, first_write) as etcd:
         client, root = etcd.client, etcd.endpoint("m0")
         assert await client.role_names(root) == {RED}
         assert await client.role_permissions(root, RED) == set()

@@ -37,7 +37,7 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 #: One prefix starts with the other.
 PREFIXES = {"red": "/tenant", "blue": "/tenant-2"}
 FIELDS: dict[str, Any] = {
-    "access": {"bindingNamespaces": list(PREFIXES)},
+    "bindingNamespaces": list(PREFIXES),
     "options": {"autoCompaction": {"retention": "5s"}},
 }
 

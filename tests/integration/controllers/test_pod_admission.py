@@ -199,7 +199,7 @@ async def test_full_quota_does_not_hide_an_unreachable_webhook(tenant: Tenant, o
 async def test_helper_pod_is_fitted_into_a_limit_range(tenant: Tenant, limits: Manifest) -> None:
     await tenant.create("v1", "LimitRange", "limitranges", spec={"limits": [limits]})
     store = Store.model_validate({"s3": {"bucket": "etcd"}})
-    task = StoreTask(name="helper", store=store, arguments=("list",), settings=HelperSpec(), access=None)
+    task = StoreTask(name="helper", store=store, arguments=("list",), settings=HelperSpec(), network=None)
     pod = task.build_pod("agent", {"namespace": tenant.namespace})
     with pytest.raises(Forbidden, match=r"usage per|ratio per"):
         await tenant.kube.create(pod)

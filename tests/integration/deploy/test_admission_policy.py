@@ -173,7 +173,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "Secret b-client", with_cluster_spec(clients=[{"name": "web"}])
     reader = {"name": "web", "permissions": [{"prefix": "/", "access": "Read"}]}
     yield "Secret theirs", with_cluster_spec(clients=[{**reader, "password": {"secretRef": THEIRS}}])
-    yield "Secret b-client", with_cluster_spec(access={"bindingNamespaces": ["home"]})
+    yield "Secret b-client", with_cluster_spec(bindingNamespaces=["home"])
     yield "Secret b-client", with_cluster_spec(tls={"sharedWithNamespaces": ["home"]})
     # A new cluster adopts the retained volumes of an earlier one.
     for tls in ({"mode": "Disabled"}, PROVIDED, ISSUED):
@@ -313,7 +313,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
     ]
     side = {"mode": "Issuer", "issuerRef": THEIRS, "caSecretRef": THEIRS}
     source = {"from": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}
-    spec = {"image": {"pullSecrets": [THEIRS]}, "access": {"bindingNamespaces": ["home"]}, "bootstrap": source}
+    spec = {"image": {"pullSecrets": [THEIRS]}, "bindingNamespaces": ["home"], "bootstrap": source}
     async with tenancy.user(kube, rules) as user:
         assert not await tenancy.error_of(
             user, resource("EtcdCluster", None, tls={"peer": side, "client": side}, **spec)

@@ -162,9 +162,9 @@ CASES: dict[str, tuple[Series, list[str]]] = {
         HEALTHY | gauge(gauges.LAST_GAP, "daily") | gauge(gauges.LAST_GAP_DURATION, "daily", values="20x30"),
         [],
     ),
-    "recovery-gap": (
+    "restore-gap": (
         HEALTHY | gauge(gauges.LAST_GAP, "daily") | gauge(gauges.LAST_GAP_DURATION, "daily", values="600x30"),
-        ["EtcdRecoveryGap"],
+        ["EtcdRestoreGap"],
     ),
     "short-lived-certificate": (HEALTHY | certificate(renewal=1800, expiry=3600), []),
     "renewal-due": (HEALTHY | certificate(renewal=-14 * DAY, expiry=16 * DAY), []),

@@ -138,7 +138,7 @@ class MigrationWorld(World):
             return
         generation = binding["metadata"]["generation"]
         instructions = binding["metadata"].get("annotations", {}).get(MIGRATION_INSTRUCTIONS)
-        status: Manifest = {"observedGeneration": generation, "phase": "Bound", "clusterUID": "guest"}
+        status: Manifest = {"observedGeneration": generation, "phase": "Bound", "targetUID": "guest"}
         if instructions:
             verdict = {
                 "type": "ReadyForCutover",

@@ -37,10 +37,10 @@ KNOWN = KnownCluster(key="team/a", cluster_id="e1")
 def schedule(
     name: str = "s", *, claim: str = "", records: bool = False, until: str = "", **spec: Any
 ) -> EtcdBackupSchedule:
-    """Build a schedule whose claim has its name. `until` is the end of its recovery window."""
+    """Build a schedule whose claim has its name. `until` is the end of its restore window."""
     spec |= {"clusterRef": {"name": "a"}, "schedule": "@daily", "continuous": {"enabled": records}}
     spec["store"] = {"volume": {"claimName": claim or name}}
-    status = {"recoveryWindows": [{"clusterID": "e1", "start": days(-9), "end": until}]} if until else {}
+    status = {"restoreWindows": [{"clusterID": "e1", "start": days(-9), "end": until}]} if until else {}
     return EtcdBackupSchedule.model_validate({"metadata": {"name": name}, "spec": spec, "status": status})
 
 
@@ -157,7 +157,7 @@ def test_time_that_is_not_stored_yet_is_left_to_the_operator() -> None:
 
 @pytest.mark.parametrize("offset", [timedelta(days=-2), timedelta(minutes=1)])
 def test_time_outside_the_recording_is_refused(offset: timedelta) -> None:
-    with pytest.raises(CommandError, match="The nearest recoverable point is"):
+    with pytest.raises(CommandError, match="The nearest restorable point is"):
         preview(catalog(), target=Target(time=NOW + offset))
 
 

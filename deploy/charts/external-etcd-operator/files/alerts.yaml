@@ -242,7 +242,7 @@ groups:
         Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
 
   # A restart of the recorder leaves a gap of seconds.
-  - alert: EtcdRecoveryGap
+  - alert: EtcdRestoreGap
     expr: |
       last_over_time((
         max by (etcd_namespace, etcd_cluster, schedule) (external_etcd_operator_recorder_last_gap_seconds) > 120
@@ -254,7 +254,7 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: A recent period cannot be recovered to a point in time.
+      summary: A recent period cannot be restored to a point in time.
       description: >-
         EtcdBackupSchedule {{ $labels.schedule }} is recording again.
         Run: kubectl etcd backups {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}

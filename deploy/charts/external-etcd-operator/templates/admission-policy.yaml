@@ -174,7 +174,7 @@ spec:
       || variables.discardsData
       || variables.changedKeys.exists(key, key in ['externaletcd.io/accept-data', 'externaletcd.io/force-ca-rotation'])
       || variables.changesClients
-      || {{ include $changed (list "cluster" "access.bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
+      || {{ include $changed (list "cluster" "bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
       || {{ include $changed (list "cluster" "tls.sharedWithNamespaces") }}.exists(namespaces, size(namespaces) > 0)
   # `namespace` is a reserved word in CEL.
   - name: clientSecret

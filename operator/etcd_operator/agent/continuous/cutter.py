@@ -2,7 +2,7 @@
 
 Events have no time, so a revision is stamped on arrival. That is a good estimate only while the watch keeps up. The
 recorder therefore *confirms* every second that it has all acknowledged writes. If confirmations pause while etcd
-accepts writes, no segment covers that period. Its revisions can then be recovered only by their numbers.
+accepts writes, no segment covers that period. Its revisions can then be restored only by their numbers.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,7 +14,7 @@ from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Segment, Span
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
-#: The longest pause between confirmations that leaves no hole. It allows for an election. A recovery to a time can
+#: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
 #: therefore lack the writes of the last seconds before it.
 MAX_DELAY_MS: Final = 5000
 

@@ -70,7 +70,7 @@ async def merge_segments(
     except InvalidSnapshotError as error:
         message = f"Cannot replay revisions on backup {manifest.name}. {error} {_describe_base_point(manifest)}"
         # The base has the bytes that etcd sent, so it must not be reported as damaged.
-        raise AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False) from error
+        raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False) from error
     except DivergedError as error:
         cause = f"Revision {error.revision} does not continue the history of backup {manifest.name}."
         raise AgentError(
@@ -123,7 +123,7 @@ async def _merge(
 
 def _describe_base_point(manifest: BackupManifest) -> str:
     """Name what remains possible if no revision can be added to the base."""
-    return f"The nearest recoverable point is backup {manifest.name} itself, at revision {manifest.revision}."
+    return f"The nearest restorable point is backup {manifest.name} itself, at revision {manifest.revision}."
 
 
 async def _plan_segments(planner: MergePlanner, timeline: Timeline, until: int, progress: Progress) -> list[_Part]:

@@ -59,7 +59,7 @@ LIST_SECONDS: Final = 300.0
 #: The time for the last uploads after SIGTERM. It must be shorter than the pod's grace period.
 SHUTDOWN_SECONDS: Final = 8.0
 _CLOCK_PROBLEM: Final = (
-    "The clock of the recorder's node was set back. Until it has caught up, new writes can be recovered only by"
+    "The clock of the recorder's node was set back. Until it has caught up, new writes can be restored only by"
     " revision. Check the node's time synchronization."
 )
 

@@ -113,7 +113,7 @@ class Timeline:
                     async with asyncio.timeout(_MARKER_TIMEOUT_SECONDS):
                         await self._store.put(stored_name(stored.schedule, marker), b"")
         cause = problem.cause if problem else f"The segment with revision {nearest_revision + 1} was deleted."
-        message = f"{cause} The nearest recoverable point is revision {nearest_revision}."
+        message = f"{cause} The nearest restorable point is revision {nearest_revision}."
         return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
 
     async def read_arrivals(self, stored: StoredSegment) -> list[int] | Unusable:
@@ -171,9 +171,9 @@ async def _find_revision(timeline: Timeline, base: BackupManifest, time: datetim
 def _base_is_too_recent(base: BackupManifest, time: datetime) -> AgentError:
     message = (
         f"Backup {base.name} has writes that were recorded after {timestamp(time)}. The clocks of the nodes may differ."
-        f" Name an earlier backup to start from. The nearest recoverable point is revision {base.latest_revision}."
+        f" Name an earlier backup to start from. The nearest restorable point is revision {base.latest_revision}."
     )
-    return AgentError(ErrorCode.TARGET_NOT_RECOVERABLE, message, retryable=False)
+    return AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)
 
 
 async def _find_arrival(timeline: Timeline, base: BackupManifest, revision: int, reach: int) -> datetime | None:

@@ -24,9 +24,9 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
     tls_modes = {spec.tls.peer.mode, spec.tls.client.mode}
     if not spec.proxy.enabled:
         yield "spec.proxy.enabled is false", ("proxy",)
-    if spec.access.network_policy == "Disabled":
-        peers = ("access.from", "access.metricsFrom", "access.backupsTo", "accessControl.passwordLogin.from")
-        yield "spec.access.networkPolicy is Disabled", peers
+    if not spec.network.policy.enabled:
+        peers = ("network.from", "network.metricsFrom", "network.backupsTo", "accessControl.passwordLogin.from")
+        yield "spec.network.policy.enabled is false", peers
     if not spec.access_control.password_login.enabled:
         yield "spec.accessControl.passwordLogin.enabled is false", ("accessControl.passwordLogin",)
     if spec.storage.medium == "Memory":

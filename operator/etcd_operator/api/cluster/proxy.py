@@ -63,7 +63,7 @@ class ProxySpec(ApiModel):
         Rule(
             "self.enabled || self.service.type == 'ClusterIP'",
             "must be ClusterIP while spec.proxy.enabled is false. For external access, enable the proxy or set "
-            "spec.access.memberExposure to NodePort",
+            "spec.network.memberExposure to NodePort",
             field_path=".service.type",
         ),
     )

@@ -9,6 +9,7 @@ from etcd_operator.api.base import (
     AGE_COLUMN,
     BY_NAME,
     MESSAGE_COLUMN,
+    SET,
     STATUS_COLUMN,
     ApiModel,
     Column,
@@ -17,9 +18,10 @@ from etcd_operator.api.base import (
     Rule,
 )
 from etcd_operator.api.cel import at_least, immutable
-from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, AccessControlSpec, AccessSpec, ClientAccess
+from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, AccessControlSpec, ClientAccess, NamespaceName
 from etcd_operator.api.cluster.defragmentation import DefragmentationSpec
 from etcd_operator.api.cluster.metadata import ObjectMetadata
+from etcd_operator.api.cluster.network import NetworkSpec
 from etcd_operator.api.cluster.options import EtcdOptions
 from etcd_operator.api.cluster.proxy import ProxySpec
 from etcd_operator.api.cluster.recovery import HealingSpec, RecoverySpec
@@ -241,8 +243,10 @@ class EtcdClusterSpec(ApiModel):
     """TLS encryption and authentication. Enabled by default."""
     proxy: ProxySpec = Field(default_factory=ProxySpec)
     """HAProxy load balancer in front of the members."""
-    access: AccessSpec = Field(default_factory=AccessSpec)
+    network: NetworkSpec = Field(default_factory=NetworkSpec)
     """Network access to the cluster."""
+    binding_namespaces: Annotated[tuple[NamespaceName, ...], Field(max_length=256, json_schema_extra=SET)] = ()
+    """Other namespaces whose ApiServerBindings may use this cluster. They receive a copy of its client Secret."""
     clients: Annotated[tuple[ClientAccess, ...], Field(max_length=32, json_schema_extra=BY_NAME)] = ()
     """Applications that each receive a certificate or a password in a Secret, also in other namespaces that opt in.
 

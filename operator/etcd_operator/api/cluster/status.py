@@ -73,7 +73,7 @@ class MemberStatus(ApiModel):
     message: LongText | None = None
     """Explanation of the reason."""
     external: ShortText | None = None
-    """Client address of the member outside the Kubernetes cluster. See spec.access.memberExposure."""
+    """Client address of the member outside the Kubernetes cluster. See spec.network.memberExposure."""
     unhealthy_since: Time | None = None
     """Time since which the member has been continuously unhealthy. spec.healing.replaceAfter is measured from it.
 

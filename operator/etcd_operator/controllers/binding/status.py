@@ -284,8 +284,8 @@ def _status(
         secret_name=desired.secret if desired else None,
         ca_bundle_digest=desired.ca_digest if desired and is_trusted else previous.ca_bundle_digest,
         certificate_digest=previous.certificate_digest,
-        cluster_uid=_cluster_uid(observed, problem),
-        etcd_cluster_id=observed.served_data.cluster_id if observed.served_data else None,
+        target_uid=_target_uid(observed, problem),
+        cluster_id=observed.served_data.cluster_id if observed.served_data else None,
         current_etcd=_current_etcd(observed, problem),
         arguments=_arguments(observed, desired, problem),
         overrides=_overrides(observed, desired, problem),
@@ -360,7 +360,7 @@ def _overrides(
             servers = published_servers(events) if is_using_prefix(events) else ()
         cluster_id = events.served_data.cluster_id if events.served_data else None
         if servers or cluster_id:
-            entries.append(OverrideStatus(name=events.cluster_name, servers=servers, etcd_cluster_id=cluster_id))
+            entries.append(OverrideStatus(name=events.cluster_name, servers=servers, cluster_id=cluster_id))
     return tuple(entries)
 
 
@@ -376,10 +376,10 @@ def _certificate(observed: Observation) -> str | None:
     return certificate_digest(observed.client_secret_data) if observed.control_plane else None
 
 
-def _cluster_uid(observed: Observation, problem: Problem | None) -> str | None:
+def _target_uid(observed: Observation, problem: Problem | None) -> str | None:
     """Return the target cluster's UID, which is recorded with the first arguments and never changes."""
     observed_uid = observed.control_plane.uid if observed.control_plane and problem is None else None
-    return observed.binding.status.cluster_uid or observed_uid
+    return observed.binding.status.target_uid or observed_uid
 
 
 def _count_instances(observed: Observation, pods: tuple[InstanceStatus, ...]) -> tuple[int, int]:

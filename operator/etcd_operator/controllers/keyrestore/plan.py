@@ -29,7 +29,7 @@ from etcd_operator.core.undelete.request import preview_pod_name, selection_of, 
 _FINAL_SOURCE_REASONS = (
     RestoreReason.BACKUP_AMBIGUOUS,
     RestoreReason.BACKUP_FAILED,
-    RestoreReason.TARGET_NOT_RECOVERABLE,
+    RestoreReason.TARGET_NOT_RESTORABLE,
 )
 
 

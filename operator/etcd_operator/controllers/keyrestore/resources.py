@@ -67,9 +67,9 @@ class KeyRestorePod(StoreTask):
         return access, [container]
 
     def egress_rules(self) -> list[Manifest]:
-        assert self.access is not None
+        assert self.network is not None
         etcd = [allow_to(pods(labels(self.cluster)), CLIENT_PORT) for labels in (selector_labels, proxy_selector)]
-        return [*etcd, *allow_dns(), *([] if self.store.volume else [allow_object_store(self.access)])]
+        return [*etcd, *allow_dns(), *([] if self.store.volume else [allow_object_store(self.network)])]
 
 
 def expiry_of(restore: EtcdKeyRestore) -> datetime:
@@ -107,7 +107,7 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         store=source.location.store,
         backup=source.location.stored_name,
         settings=helper_settings(cluster.spec),
-        access=cluster.spec.access,
+        network=cluster.spec.network,
         deadline_seconds=int(timeout_of(spec.timeout, source).total_seconds()),
         stages=(*download, *_PREVIEW_STAGES, *([_WRITE_STAGE] if confirmed else [])),
         revision=source.location.revision,

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from etcd_operator.api.base import API_VERSION, MIGRATION_UID, LocalObjectReference
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, BindingMigration, KubeadmTarget
-from etcd_operator.api.cluster.access import AccessSpec
 from etcd_operator.api.cluster.metadata import ExtraMetadata
+from etcd_operator.api.cluster.network import NetworkSpec
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration, SourceStatus
 from etcd_operator.api.pods import HelperSpec
@@ -204,13 +204,13 @@ class Builder:
     def policy(self, operator_namespace: str) -> Manifest | None:
         """Build the pods' NetworkPolicy, or return None if the target disables NetworkPolicies.
 
-        The user chooses the source's address, like that of a backup store, so `spec.access.backupsTo` limits both.
+        The user chooses the source's address, like that of a backup store, so `spec.network.backupsTo` limits both.
         """
-        access = self.cluster.spec.access if self.cluster else AccessSpec()
-        if access.network_policy == "Disabled":
+        network = self.cluster.spec.network if self.cluster else NetworkSpec()
+        if not network.policy.enabled:
             return None
         members = pods(selector_labels(self.migration.spec.cluster_ref.name))
-        egress = [allow_to(members, CLIENT_PORT), *allow_dns(), allow_object_store(access)]
+        egress = [allow_to(members, CLIENT_PORT), *allow_dns(), allow_object_store(network)]
         selector = {"matchLabels": {MIGRATION_LABEL: self.migration.metadata.name, MANAGED_BY_LABEL: MANAGER}}
         ingress = [allow_progress_reads(operator_namespace)]
         spec = policy_spec(selector, ingress=ingress, egress=egress)

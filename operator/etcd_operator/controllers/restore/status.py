@@ -17,7 +17,7 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
-    RestoreReason.TARGET_NOT_RECOVERABLE: "Failed",
+    RestoreReason.TARGET_NOT_RESTORABLE: "Failed",
     RestoreReason.CLUSTER_INACTIVE: "Failed",
     RestoreReason.REFUSED: "Failed",
     RestoreReason.EXPIRED: "Failed",
@@ -155,7 +155,7 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
         and (spec.from_.time or spec.from_.revision)
         and (source := observed.restore.status.source)
     ):
-        message = f"Recovered revision {source.revision}, as of {timestamp(source.time)}. {message}"
+        message = f"Restored revision {source.revision}, as of {timestamp(source.time)}. {message}"
     if progress.error and progress.phase != "Failed":
         if progress.error not in message:
             message += f" The restore is blocked: {sentences(progress.error)}"

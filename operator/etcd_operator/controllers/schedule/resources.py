@@ -122,13 +122,13 @@ def liveness_probe(port: int) -> Manifest:
 
 def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, operator_namespace: str) -> Manifest | None:
     """Build the NetworkPolicy, or return None if the EtcdCluster disables them."""
-    if cluster.access.network_policy == "Disabled":
+    if not cluster.network.policy.enabled:
         return None
     name, selector = schedule.spec.cluster_ref.name, {"matchLabels": recorder_selector(schedule)}
     ingress = [allow_progress_reads(operator_namespace)]
     egress = [allow_to(pods(labels), CLIENT_PORT) for labels in (proxy_selector(name), selector_labels(name))]
     if schedule.spec.store.volume is None:
-        egress.append(allow_object_store(cluster.access))
+        egress.append(allow_object_store(cluster.network))
     egress += allow_dns()
     spec = policy_spec(selector, ingress=ingress, egress=egress if may_have_egress_rules(schedule, cluster) else None)
     metadata = {**_metadata(schedule, cluster), "name": recorder_policy_name(schedule)}
@@ -137,7 +137,7 @@ def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, oper
 
 def may_have_egress_rules(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> bool:
     """Anyone who can create a schedule could otherwise add a container that escapes the namespace's egress rules."""
-    return bool(cluster.access.backups_to) or not has_extra_containers(schedule.spec.helpers)
+    return bool(cluster.network.backups_to) or not has_extra_containers(schedule.spec.helpers)
 
 
 def _metadata(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> Manifest:

@@ -14,7 +14,7 @@ from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import checked_catalog, checked_store
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import recovery_windows
+from etcd_operator.controllers.schedule.state.recording import restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
@@ -46,10 +46,10 @@ def build_status(
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
     degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
-    windows = recovery_windows(observed)
+    windows = restore_windows(observed)
     starts = [timestamp(window.start) for window in windows if window.end is None]
-    recoverable = f"Every moment since {starts[0]} can be recovered." if starts else ""
-    summary = sentences(up_to_date.message, recoverable, _describe_locks(locked_backups(observed, timetable)))
+    restorable = f"Every moment since {starts[0]} can be restored." if starts else ""
+    summary = sentences(up_to_date.message, restorable, _describe_locks(locked_backups(observed, timetable)))
     ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
     phase = "Active"
     if pending:
@@ -70,7 +70,7 @@ def build_status(
         next_schedule_time=next_run_time(observed, timetable),
         last_backup=_backup_summary(observed.good_backups[-1]) if observed.good_backups else None,
         held_backups=_held_summaries(observed, pause) or None,
-        recovery_windows=windows or None,
+        restore_windows=windows or None,
         last_replay_test=last_test_result(observed),
         checked_store=checked_store(observed),
         catalog=checked_catalog(observed),
@@ -90,7 +90,7 @@ def build_invalid_status(observed: Observation, cause: str) -> EtcdBackupSchedul
         "phase": "Invalid",
         "message": message,
         "next_schedule_time": None,
-        "recovery_windows": recovery_windows(observed) or None,
+        "restore_windows": restore_windows(observed) or None,
         "conditions": _conditions(observed, up_to_date, degraded, ready),
     }
     return observed.schedule.status.model_copy(update=update)

@@ -112,5 +112,5 @@ def as_binding_of(binding: Manifest, cluster: str) -> Manifest:
     return {
         **binding,
         "spec": {**spec, "clusterRef": {**spec["clusterRef"], "name": cluster}, "overrides": []},
-        "status": {**status, "arguments": published, "etcdClusterID": override.get("etcdClusterID"), "overrides": []},
+        "status": {**status, "arguments": published, "clusterID": override.get("clusterID"), "overrides": []},
     }

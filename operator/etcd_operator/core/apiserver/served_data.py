@@ -132,7 +132,7 @@ class ServedData:
     @classmethod
     def from_status(cls, binding: Manifest) -> Self | None:
         """Return the copy in the status of a raw ApiServerBinding, which counts if the ConfigMap was deleted."""
-        cluster_id = (binding.get("status") or {}).get("etcdClusterID")
+        cluster_id = (binding.get("status") or {}).get("clusterID")
         if not cluster_id:
             return None
         return cls(

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from etcd_operator.api.cluster.access import AccessSpec
+from etcd_operator.api.cluster.network import NetworkSpec
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.store import Store
@@ -54,7 +54,7 @@ class StoreTask:
     Attributes:
         name: The name of the pod and of its NetworkPolicy.
         arguments: The agent's subcommand and its flags.
-        access: That of the EtcdCluster. None leaves the pod without a NetworkPolicy.
+        network: That of the EtcdCluster. None leaves the pod without a NetworkPolicy.
         backup: The name of the backup that the agent reads, if it reads only one.
         stages: Empty if the pod reports no progress.
     """
@@ -63,7 +63,7 @@ class StoreTask:
     store: Store
     arguments: Sequence[str]
     settings: HelperSpec
-    access: AccessSpec | None
+    network: NetworkSpec | None
     backup: str = ""
     deadline_seconds: int = _DEADLINE_SECONDS
     stages: Sequence[Stage] = ()
@@ -77,8 +77,8 @@ class StoreTask:
     @property
     def settings_digest(self) -> str:
         """A digest of what else shapes the pod and its NetworkPolicy."""
-        access = self.access.model_dump(mode="json") if self.access else None
-        return digest({"settings": self.settings.model_dump(mode="json"), "access": access})
+        network = self.network.model_dump(mode="json") if self.network else None
+        return digest({"settings": self.settings.model_dump(mode="json"), "network": network})
 
     def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
         """Return the access with the volumes that the containers need, and the containers in their order."""
@@ -110,15 +110,15 @@ class StoreTask:
 
     def egress_rules(self) -> list[Manifest]:
         """Return what the pod may connect to. Without any rule, it needs no NetworkPolicy."""
-        assert self.access is not None
-        return [] if self.store.volume else [*allow_dns(), allow_object_store(self.access)]
+        assert self.network is not None
+        return [] if self.store.volume else [*allow_dns(), allow_object_store(self.network)]
 
     def build_policy(self, metadata: Manifest, operator_namespace: str = "") -> Manifest | None:
         """Build the NetworkPolicy that lets the pod reach the store, or return None if it gets none.
 
         It also lets the operator in that namespace read the progress.
         """
-        if self.access is None or self.access.network_policy == "Disabled" or not self.egress_rules():
+        if self.network is None or not self.network.policy.enabled or not self.egress_rules():
             return None
         labels = {**self.settings.pod_template.metadata.get("labels", {}), **purpose_labels(Purpose.STORE)}
         selector = {"matchLabels": {STORE_POD_LABEL: self.name}}

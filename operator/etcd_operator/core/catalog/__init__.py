@@ -1,4 +1,4 @@
-"""What a store can recover, and which point a source means.
+"""What a store can restore, and which point a source means.
 
 The store is the source of truth, because Kubernetes objects are lost in the same disaster as the data. `listing` has
 the catalog of a store. `timelines` groups it into histories, and `selection` chooses the point to restore. The operator

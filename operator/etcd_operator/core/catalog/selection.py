@@ -1,6 +1,6 @@
 """Chooses the point to restore from a catalog. Restores, new clusters, schedules and the plugin all use `select`.
 
-The *latest* point is the newest recoverable revision of the only head (see `timelines`). If another choice could have
+The *latest* point is the newest restorable revision of the only head (see `timelines`). If another choice could have
 data that this one lacks, `select` refuses, and names the candidates.
 """
 
@@ -136,7 +136,7 @@ def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: d
     """Whether the refused target time has passed, and may be in a segment that the recorder has not stored yet."""
     time = query.target.time
     is_recent = time is not None and time <= now and is_in_next_segment(time, query.part_of(catalog), now)
-    return is_recent and refusal.code == ErrorCode.TARGET_NOT_RECOVERABLE
+    return is_recent and refusal.code == ErrorCode.TARGET_NOT_RESTORABLE
 
 
 def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
@@ -222,7 +222,7 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
     if not suitable:
         nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
-        return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, f"Cannot recover {target}.", nearest)
+        return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest)
     best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
     if len(best) > 1:
         bases = list(best.values())[-MAX_CANDIDATES:]
@@ -293,7 +293,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             describe_histories(catalog, query, others) or _describe_unusable(catalog),
         )
     if gap := _find_gap(catalog, ancestry, point, now):
-        message = sentences(gap.message, "This is the nearest recoverable point.", _describe_point(point, query))
+        message = sentences(gap.message, "This is the nearest restorable point.", _describe_point(point, query))
         return replace(gap, message=message)
     if hidden := timelines.hidden_by(heads[0]):
         return _refuse(
@@ -353,7 +353,7 @@ def _describe_unusable(catalog: Catalog) -> str:
 
 
 def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
-    """Return the newest recoverable point of the first ancestor that has one."""
+    """Return the newest restorable point of the first ancestor that has one."""
     for ancestor in ancestry:
         bases = _restorable(filter(ancestor.includes, catalog.bases))
         if not bases:
@@ -379,12 +379,12 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
-            return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, cause, backup.problem)
+            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, backup.problem)
         recording, timeline = catalog.recording, ancestor.timeline.name
         is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
         if ancestor.limit(recording.last_revision(timeline)) > reached and not is_unwritten:
             cause = "segments before it are missing or invalid" if has_point else "its segments have no usable backup"
-            return _refuse(ErrorCode.TARGET_NOT_RECOVERABLE, f"Cannot recover the latest revision, because {cause}.")
+            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore the latest revision, because {cause}.")
         if has_point:
             break
     return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)

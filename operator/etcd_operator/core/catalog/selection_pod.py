@@ -27,11 +27,11 @@ _IDLE_NOTE = (
 #: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
-    ErrorCode.BACKUP_DAMAGED: RestoreReason.TARGET_NOT_RECOVERABLE,
-    ErrorCode.BACKUP_NOT_FOUND: RestoreReason.TARGET_NOT_RECOVERABLE,
-    ErrorCode.SEGMENT_DAMAGED: RestoreReason.TARGET_NOT_RECOVERABLE,
-    ErrorCode.STORE_EMPTY: RestoreReason.TARGET_NOT_RECOVERABLE,
-    ErrorCode.TARGET_NOT_RECOVERABLE: RestoreReason.TARGET_NOT_RECOVERABLE,
+    ErrorCode.BACKUP_DAMAGED: RestoreReason.TARGET_NOT_RESTORABLE,
+    ErrorCode.BACKUP_NOT_FOUND: RestoreReason.TARGET_NOT_RESTORABLE,
+    ErrorCode.SEGMENT_DAMAGED: RestoreReason.TARGET_NOT_RESTORABLE,
+    ErrorCode.STORE_EMPTY: RestoreReason.TARGET_NOT_RESTORABLE,
+    ErrorCode.TARGET_NOT_RESTORABLE: RestoreReason.TARGET_NOT_RESTORABLE,
 }
 
 
@@ -70,7 +70,7 @@ def selection_run(
         name=selection_pod_name(owner),
         store=store,
         settings=helper_settings(cluster),
-        access=cluster.access,
+        network=cluster.network,
         query=query,
         identity=decryption.identity_ref.name if decryption else None,
     )

@@ -1,4 +1,4 @@
-"""Computes what can be recovered from bases and segments."""
+"""Computes what can be restored from bases and segments."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -45,7 +45,7 @@ class Base:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Window:
-    """A period in which every moment can be recovered, including `start` and `end`."""
+    """A period in which every moment can be restored, including `start` and `end`."""
 
     timeline: str
     start: datetime
@@ -54,7 +54,7 @@ class Window:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Target:
-    """The point to recover. Without a field, it is the latest one."""
+    """The point to restore. Without a field, it is the latest one."""
 
     time: datetime | None = None
     revision: int | None = None
@@ -78,7 +78,7 @@ def find_windows(bases: Sequence[Base], recording: Recording) -> list[Window]:
 
 
 def _windows_of_base(base: Base, recording: Recording) -> Iterator[Window]:
-    """Yield the periods that a replay from this base can recover."""
+    """Yield the periods that a replay from this base can restore."""
     reach = recording.reach(base.timeline, base.revision)
     invalid_times = [span.since_ms for span in recording.invalid_after(base.timeline, base.revision)]
     for span in recording.of_timeline(base.timeline):
@@ -100,7 +100,7 @@ def can_reach(base: Base, target: Target, recording: Recording) -> bool:
 
 
 def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording) -> str:
-    """Name the recoverable points just before and just after the target."""
+    """Name the restorable points just before and just after the target."""
     if time := target.time:
         windows = find_windows(bases, recording)
         earlier = max((window.end for window in windows if window.end < time), default=None)
@@ -115,5 +115,5 @@ def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording
     if not points:
         return "No period is recorded yet. Restore a backup by its name."
     if len(points) == 1:
-        return f"The nearest recoverable point is {points[0]}."
-    return f"The nearest recoverable points are {' and '.join(points)}."
+        return f"The nearest restorable point is {points[0]}."
+    return f"The nearest restorable points are {' and '.join(points)}."

@@ -89,7 +89,7 @@ class ErrorCode(StrEnum):
     STORE_EMPTY = "StoreEmpty"
     STORE_ERROR = "StoreError"
     TARGET_NOT_FENCED = "TargetNotFenced"
-    TARGET_NOT_RECOVERABLE = "TargetNotRecoverable"
+    TARGET_NOT_RESTORABLE = "TargetNotRestorable"
     VERIFICATION_FAILED = "VerificationFailed"
     WRONG_CLUSTER = "WrongCluster"
     UNKNOWN = "Unknown"

@@ -217,7 +217,7 @@ def allows_bindings_from(cluster: Manifest, namespace: str) -> bool:
 
 def binding_namespaces(cluster: Manifest, watched: Sequence[str] = ()) -> list[str]:
     """Return the namespaces whose ApiServerBindings may use a raw EtcdCluster. `watched` limits them if not empty."""
-    listed = ((cluster.get("spec") or {}).get("access") or {}).get("bindingNamespaces") or ()
+    listed = (cluster.get("spec") or {}).get("bindingNamespaces") or ()
     allowed = {cluster["metadata"]["namespace"], *listed}
     return sorted(allowed.intersection(watched) if watched else allowed)
 

@@ -5,7 +5,7 @@ Rules use port numbers, because some network plugins do not support named ports,
 
 from collections.abc import Sequence
 
-from etcd_operator.api.cluster.access import AccessSpec, NetworkPolicyPeer
+from etcd_operator.api.cluster.network import NetworkPolicyPeer, NetworkSpec
 from etcd_operator.core.kube.names import MANAGER, Manifest
 
 #: Set by Kubernetes on every namespace.
@@ -50,13 +50,13 @@ def allow_dns() -> list[Manifest]:
     return [any_server, {"to": [kube_dns, namespace("openshift-dns")]}]
 
 
-def allow_object_store(access: AccessSpec) -> Manifest:
-    """Build the egress rule for `spec.access.backupsTo`.
+def allow_object_store(network: NetworkSpec) -> Manifest:
+    """Build the egress rule for `spec.network.backupsTo`.
 
     By default, the rule allows all destinations. A policy cannot select the store by its host name, and pods fetch
     cloud credentials from other addresses and ports.
     """
-    return {"to": user_peers(access.backups_to)} if access.backups_to else {}
+    return {"to": user_peers(network.backups_to)} if network.backups_to else {}
 
 
 def pods(labels: dict[str, str]) -> Manifest:
@@ -75,7 +75,7 @@ def operator_pods(operator_namespace: str) -> Manifest:
 
 
 def user_peers(peers: Sequence[NetworkPolicyPeer]) -> list[Manifest]:
-    """Convert the peers of a field in `spec.access`."""
+    """Convert the peers of a field in `spec.network`."""
     return [peer.model_dump(by_alias=True, exclude_none=True, mode="json") for peer in peers]
 
 

@@ -28,7 +28,7 @@ class MigrationReason(StrEnum):
     AUTHENTICATION_COPIED = "AuthenticationCopied"
     CLIENT_CERTIFICATE_REQUIRED = "ClientCertificateRequired"
     SIMPLE_TOKENS = "SimpleTokens"
-    QUOTA_ALMOST_FULL = "QuotaAlmostFull"
+    QUOTA_NEARLY_FULL = "QuotaNearlyFull"
     FENCE_TIMEOUT_TOO_SHORT = "FenceTimeoutTooShort"
 
     # Causes of an abort. A blocker that appears in the phase Preparing also causes an abort.

@@ -26,7 +26,7 @@ from model.simulator.world import World
 from support.manifests import secret_data
 
 WEB, BATCH = client("web"), client("batch")
-TENANTS = {"bindingNamespaces": ["red", "blue"]}
+TENANTS = ["red", "blue"]
 NO_COMPACTION = {"autoCompaction": {"mode": "Disabled"}}
 
 
@@ -435,7 +435,7 @@ def test_recovered_and_adopted_clusters_open_to_clients(world: World) -> None:
 
 
 def test_each_binding_gets_a_certificate_for_its_prefix_only(world: World) -> None:
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     assert world.operator.dependents("ApiServerBinding", "new") == [Key("EtcdCluster", "ns", "a")]
     first, second = bind(world, "first", "/a", "red"), bind(world, "second", "/ab", "blue")
     intruder = bind(world, "intruder", "/c", "green")
@@ -453,7 +453,7 @@ def test_each_binding_gets_a_certificate_for_its_prefix_only(world: World) -> No
 @pytest.mark.parametrize("prefix", ["/tenants", "/tenants/red", "/tenants/red/secrets", "/web"])
 def test_binding_gets_no_access_to_the_keys_of_another_namespace(world: World, prefix: str) -> None:
     bind(world, "owner", "/tenants/red", "red")
-    apply(world, WEB, access=TENANTS)
+    apply(world, WEB, bindingNamespaces=TENANTS)
     world.delete("ApiServerBinding", "owner")
     thief = bind(world, "thief", prefix, "blue")
     world.settle()
@@ -466,7 +466,7 @@ def test_binding_gets_no_access_to_the_keys_of_another_namespace(world: World, p
 @pytest.mark.parametrize("removed", ["Secret", "namespace"])
 def test_api_server_keeps_access_without_its_binding_until_it_is_revoked(world: World, removed: str) -> None:
     identity = bind(world, "api", "/red", "red")
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     before = processes(world)
     world.delete("ApiServerBinding", "api")
     world.settle()
@@ -498,7 +498,7 @@ def test_shared_root_certificate_is_reported_until_the_ca_is_rotated(world: Worl
 
 
 def test_shared_root_certificate_is_reported_after_its_namespace_was_removed(world: World) -> None:
-    apply(world, enabled=False, access=TENANTS)
+    apply(world, enabled=False, bindingNamespaces=TENANTS)
     apply(world, enabled=False)
     apply(world)
     assert condition(world, "SpecWarning")["reason"] == "RootCertificateShared"

@@ -28,7 +28,7 @@ from model.simulator.issuer import IssuerWorld
 from model.simulator.world import World
 from support.manifests import secret_data
 
-ONLY_BLUE = {"bindingNamespaces": ["blue"]}
+ONLY_BLUE = ["blue"]
 IN_USE = ["--etcd-prefix=/shared"]
 REPORTS = client("reports", "/public/", "Read")
 
@@ -61,7 +61,7 @@ def hand_over(world: World, identity: BindingIdentity) -> None:
 
 def start_first_tenant(world: World, **fields: Any) -> BindingIdentity:
     first = bind(world, "first", "/shared", "red", arguments=IN_USE)
-    apply(world, access=TENANTS, **fields)
+    apply(world, bindingNamespaces=TENANTS, **fields)
     commit(world, "put /shared/secrets/a")
     return first
 
@@ -74,7 +74,7 @@ def test_waiting_binding_does_not_inherit_the_keys_of_a_removed_namespace(world:
     start_first_tenant(world)
     second = bind(world, "second", prefix, "blue")
     world.settle()
-    world.apply(controlled(access=ONLY_BLUE))
+    world.apply(controlled(bindingNamespaces=ONLY_BLUE))
     crash_after_each_write(world)
     assert "red" not in refusal(world, second).replace("shared", "")
     assert world.store.get("Secret", second.secret_name(NAMES)) is None
@@ -93,9 +93,9 @@ def test_prefix_stays_with_its_namespace(world: World, change: str, namespace: s
         world.delete("EtcdCluster", "a")
         world.settle()
     if change == "disabled":
-        apply(world, access=TENANTS, enabled=False)
+        apply(world, bindingNamespaces=TENANTS, enabled=False)
         assert owners(world) == {"/shared/": "red"}
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     assert refusal(world, second)
 
     again = bind(world, "another-name", "/shared", "red")
@@ -110,7 +110,7 @@ def test_prefix_that_was_used_without_access_control_stays_with_its_namespace(wo
     world.delete("ApiServerBinding", "first")
     second = bind(world, "second", "/shared", "blue", arguments=IN_USE)
     again = bind(world, "again", "/shared", "red")
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     assert refusal(world, second)
     assert allows(world, again.user, "/shared/secrets/a")
 
@@ -125,12 +125,12 @@ def test_running_api_server_keeps_its_keys_when_access_control_is_enabled(world:
 def test_owner_hands_a_prefix_over_once(world: World) -> None:
     first = start_first_tenant(world)
     second = bind(world, "second", "/shared", "blue")
-    apply(world, access=ONLY_BLUE)
+    apply(world, bindingNamespaces=ONLY_BLUE)
     hand_over(world, second)
     assert allows(world, second.user, "/shared/secrets/a")
     assert owners(world) == {"/shared/": "blue"}
 
-    apply(world, access={"bindingNamespaces": ["red"]})
+    apply(world, bindingNamespaces=["red"])
     assert refusal(world, first)
 
 
@@ -138,7 +138,7 @@ def test_restore_does_not_give_the_keys_of_the_former_tenant_to_the_next(world: 
     start_first_tenant(world)
     world.back_up("old")
     second = bind(world, "second", "/shared", "blue", arguments=IN_USE)
-    apply(world, access=ONLY_BLUE)
+    apply(world, bindingNamespaces=ONLY_BLUE)
     hand_over(world, second)
     world.request_restore("one", "old")
     world.settle()
@@ -147,7 +147,7 @@ def test_restore_does_not_give_the_keys_of_the_former_tenant_to_the_next(world: 
 
 
 def test_binding_keeps_its_prefix_after_the_restore_of_an_earlier_backup(world: World) -> None:
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     world.back_up("old")
     first = start_first_tenant(world)
     world.request_restore("one", "old")
@@ -156,7 +156,7 @@ def test_binding_keeps_its_prefix_after_the_restore_of_an_earlier_backup(world: 
 
 
 def test_waiting_binding_does_not_overtake_the_owner_after_the_restore_of_an_earlier_backup(world: World) -> None:
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     world.back_up("old")
     first = start_first_tenant(world)
     second = bind(world, "second", "/shared", "blue")
@@ -181,9 +181,9 @@ def test_binding_is_told_how_to_get_restored_keys_that_have_no_owner(world: Worl
 
 def test_binding_does_not_inherit_the_prefix_of_a_removed_client(world: World) -> None:
     """The prefix has no keys, but deleted ones can be read at earlier revisions."""
-    apply(world, WEB, access=TENANTS)
+    apply(world, WEB, bindingNamespaces=TENANTS)
     second = bind(world, "second", "/web", "blue")
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     assert refusal(world, second)
 
 
@@ -192,7 +192,7 @@ def use_prefix(world: World, holder: str, prefix: str, clients: list[Manifest]) 
     if holder == "client":
         clients.append(client("app", f"{prefix}/"))
     user = "app" if holder == "client" else bind(world, holder, prefix, holder).user
-    world.apply(controlled(*clients, access=TENANTS))
+    world.apply(controlled(*clients, bindingNamespaces=TENANTS))
     run(world, 25)
     return user
 
@@ -218,33 +218,33 @@ def test_two_namespaces_never_write_under_one_prefix(
 def test_client_keeps_its_other_prefixes_and_gets_a_tenants_only_by_a_handover(world: World) -> None:
     first = start_first_tenant(world)
     both = {"name": "web", "permissions": [*WEB["permissions"], *client("web", "/shared/a")["permissions"]]}
-    world.apply(controlled(both, access=TENANTS))
+    world.apply(controlled(both, bindingNamespaces=TENANTS))
     run(world, 15)
     assert "permission for /shared/a is refused" in str(world.cluster)
     handover = AuthChange(
         Action.ADD_ROLE, role=condition(world, "Ready")["message"].partition("role add ")[2].rstrip("'.")
     )
     by_hand(world, handover)  # The tenant still has its user.
-    for access in (TENANTS, ONLY_BLUE):
-        world.apply(controlled(both, access=access))
+    for namespaces in (TENANTS, ONLY_BLUE):
+        world.apply(controlled(both, bindingNamespaces=namespaces))
         for _ in range(15):
             run(world, 1)
             run_until(world, lambda: bool(world.etcd.leaders))  # Revoking the tenant's user restarts the member.
             assert (allows(world, "web", "/web/a"), allows(world, "web", "/shared/a")) == (True, False)
     by_hand(world, handover)
     run_until(world, lambda: allows(world, "web", "/shared/a"))
-    apply(world, both, access=TENANTS)
+    apply(world, both, bindingNamespaces=TENANTS)
     assert owners(world) == {"/shared/": "ns", "/web/": "ns"}
     assert refusal(world, first)
 
 
 def test_client_reserves_its_prefix_before_access_control_is_enabled(world: World) -> None:
-    apply(world, WEB, access=TENANTS, enabled=False)
+    apply(world, WEB, bindingNamespaces=TENANTS, enabled=False)
     assert owners(world) == {"/web/": "ns"}
 
 
 def test_keys_of_an_unknown_writer_belong_to_the_namespace_of_the_cluster(world: World) -> None:
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     commit(world, "put /old/secrets/a")
     commit(world, "put /own/secrets/a")
     second, own = bind(world, "second", "/old", "blue"), bind(world, "own", "/own")
@@ -255,7 +255,7 @@ def test_keys_of_an_unknown_writer_belong_to_the_namespace_of_the_cluster(world:
 
 
 def test_prefix_whose_keys_cannot_be_counted_is_not_granted(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    apply(world, access=TENANTS)
+    apply(world, bindingNamespaces=TENANTS)
     fail(monkeypatch, "count", error_from("DEADLINE_EXCEEDED", ""))
     second = bind(world, "second", "/new", "blue")
     run(world, 10)

@@ -27,7 +27,7 @@ NAMESPACE_TERMINATING = Forbidden(
 
 def bound_cluster(namespace: str = "ns", members: int = 1, **fields: Any) -> World:
     world = steady_cluster(members=members, storage=DELETE, **fields)
-    bind(world, "api", "/registry", namespace, arguments=ARGUMENTS, etcdClusterID=world.cluster_id)
+    bind(world, "api", "/registry", namespace, arguments=ARGUMENTS, clusterID=world.cluster_id)
     # The binding's controller would write this record. The Deployment does not exist, so the API server has stopped.
     stopped = ApiServer(
         namespace=namespace, cluster=("ns", "a"), kind="deployment", name="api", container="api", prefix="/registry"
@@ -282,7 +282,7 @@ def test_foreground_deletion_right_after_the_binding_leaves_nothing(writes_befor
     ("namespace", "status"),
     [
         pytest.param("ns", {"phase": "Degraded"}, id="no arguments"),
-        pytest.param("ns", {"arguments": ARGUMENTS, "etcdClusterID": "beef"}, id="other data"),
+        pytest.param("ns", {"arguments": ARGUMENTS, "clusterID": "beef"}, id="other data"),
         pytest.param("other", {"arguments": ARGUMENTS}, id="namespace not allowed"),
     ],
 )
@@ -315,7 +315,7 @@ def terminate_namespace(world: World, *kinds: str) -> None:
 
 @pytest.mark.parametrize("prepare", STATES, ids=STATE_IDS)
 def test_binding_in_another_namespace_does_not_block_the_namespace(prepare: Callable[[World], None]) -> None:
-    world = bound_cluster("other", access={"bindingNamespaces": ["other"]})
+    world = bound_cluster("other", bindingNamespaces=["other"])
     prepare(world)
     world.delete("EtcdCluster", "a")
     assert world.cluster is not None

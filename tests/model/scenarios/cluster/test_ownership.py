@@ -58,7 +58,7 @@ def test_nothing_is_created_until_every_name_is_free(world: World, kind: str, na
 
 def test_derived_names_are_the_objects_that_the_operator_creates(world: World) -> None:
     world.apply(EtcdClusterSpec(members=3))
-    world.edit("EtcdCluster", "a", {"spec": {"proxy": {"enabled": True}, "access": {"memberExposure": "NodePort"}}})
+    world.edit("EtcdCluster", "a", {"spec": {"proxy": {"enabled": True}, "network": {"memberExposure": "NodePort"}}})
     run_for(world, 30)
     created = {(found["kind"], found["metadata"]["name"]) for found in world.store.all() if owner_uids(found)}
     assert created == set(derived_names(NAMES, world.spec))

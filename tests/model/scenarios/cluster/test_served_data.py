@@ -93,14 +93,14 @@ def test_empty_cluster_waits_for_consent(world: World, target: Manifest) -> None
 
 
 def test_status_of_a_binding_holds_the_cluster_without_the_config_map(world: World) -> None:
-    world.store.create({**binding(DEPLOYMENT), "status": {"etcdClusterID": "abc"}})
+    world.store.create({**binding(DEPLOYMENT), "status": {"clusterID": "abc"}})
     world.apply(spec(1))
     assert_held(world)
 
 
 def test_only_an_allowed_namespace_holds_the_cluster(world: World) -> None:
     record(world, "abc", namespace="tenant")
-    world.apply(spec(1, access={"bindingNamespaces": ["tenant"]}))
+    world.apply(spec(1, bindingNamespaces=["tenant"]))
     assert_held(world)
 
     world.apply(spec(1))
@@ -234,7 +234,7 @@ def test_unreadable_records_hold_the_cluster(world: World, monkeypatch: pytest.M
         return await list_objects(kube, resource, namespace, **options)
 
     monkeypatch.setattr(StoreKube, "list", forbid_tenant)
-    world.apply(spec(1, access={"bindingNamespaces": ["tenant"] if is_listed else []}))
+    world.apply(spec(1, bindingNamespaces=["tenant"] if is_listed else []))
     run(world, 10)
 
     assert not world.etcd.processes

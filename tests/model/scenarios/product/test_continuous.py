@@ -46,7 +46,7 @@ def wait_until_recording(world: Simulation) -> None:
 
 
 def windows(world: Simulation) -> list[Manifest]:
-    return list(world.status(*SCHEDULE).get("recoveryWindows", ()))
+    return list(world.status(*SCHEDULE).get("restoreWindows", ()))
 
 
 def reason(world: Simulation, kind: str, name: str) -> str:
@@ -104,7 +104,7 @@ def test_steady_recording_causes_no_writes(world: Simulation) -> None:
     assert [world.step(20) for _ in range(20)] == [[]] * 20
 
 
-def test_restore_starts_a_new_window_and_the_old_one_stays_recoverable(world: Simulation) -> None:
+def test_restore_starts_a_new_window_and_the_old_one_stays_restorable(world: Simulation) -> None:
     record(world)
     early, _ = pass_a_moment(world)
     world.applications.add("a")
@@ -145,14 +145,14 @@ def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
     bootstrap = {"from": {**FROM_SCHEDULE, "time": "2025-01-01T00:00:00Z"}}
     world.user.create("EtcdCluster", "a", {**spec, "bootstrap": bootstrap})
     world.settle()
-    assert "The nearest recoverable point is" in world.status("EtcdCluster", "a")["message"]
+    assert "The nearest restorable point is" in world.status("EtcdCluster", "a")["message"]
     assert world.leader("a") is None
     world.user.edit("EtcdCluster", "a", bootstrap={"from": target})
     world.settle()
     assert keys(world) == expected
 
 
-def test_time_before_a_cluster_was_recreated_is_recoverable(world: Simulation) -> None:
+def test_time_before_a_cluster_was_recreated_is_restorable(world: Simulation) -> None:
     record(world)
     target, expected = pass_a_moment(world)
     lose_cluster(world)
@@ -168,7 +168,7 @@ def test_target_outside_the_windows_fails_and_never_runs_later(world: Simulation
     record(world)
     cluster_id = world.status("EtcdCluster", "a")["clusterID"]
     assert restore(world, {"time": timestamp(world.now + timedelta(seconds=offset))}) == "Failed"
-    assert reason(world, *RESTORE) == "TargetNotRecoverable"
+    assert reason(world, *RESTORE) == "TargetNotRestorable"
     world.wait_for_scheduled_backups(3)
     world.user.delete(*RESTORE)
     world.run(2)
@@ -236,7 +236,7 @@ def test_hibernation_stops_the_recorder_and_is_no_problem(world: Simulation) -> 
 
 
 @pytest.mark.parametrize(("retention", "minutes"), [({"keepLast": 3}, 60), ({"maxAge": "70m"}, 70)], ids=str)
-def test_retention_keeps_its_period_recoverable_and_deletes_older_segments(
+def test_retention_keeps_its_period_restorable_and_deletes_older_segments(
     world: Simulation, retention: Manifest, minutes: int
 ) -> None:
     record(world, retention=retention)
@@ -557,7 +557,7 @@ def test_locked_segments_do_not_keep_earlier_ones(world: Simulation) -> None:
 
 
 @pytest.mark.slow
-def test_idle_time_before_an_outage_can_be_recovered(world: Simulation) -> None:
+def test_idle_time_before_an_outage_can_be_restored(world: Simulation) -> None:
     record(world)
     pass_a_moment(world)
     world.run(10, seconds=20)

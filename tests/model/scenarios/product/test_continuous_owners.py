@@ -43,7 +43,7 @@ def bind_rival(world: Simulation) -> None:
 
 
 def hand_over_to_blue(world: Simulation) -> None:
-    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": ["blue"]})
+    world.user.edit(CLUSTER, "a", bindingNamespaces=["blue"])
     world.settle()
     world.user.add_role("a", f"{OWNER_ROLE_PREFIX}blue:{PREFIX}/")
     world.run_until(lambda: tenants_with_access(world) == ["blue"])

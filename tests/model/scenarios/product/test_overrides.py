@@ -136,7 +136,7 @@ def test_binding_without_a_record_adopts_the_overrides_that_the_api_server_has(w
     world.user.apply_again(BINDING, "red")
     world.settle()
     assert reason(world) == "Bound"
-    assert world.status(BINDING, "red")["overrides"][0]["etcdClusterID"]
+    assert world.status(BINDING, "red")["overrides"][0]["clusterID"]
 
 
 def test_override_that_another_tool_removes_is_restored(world: Simulation) -> None:
@@ -274,7 +274,7 @@ def test_override_cluster_is_followed_through_a_restore(world: Simulation) -> No
     world.settle()
     (after,) = world.status(BINDING, "red")["overrides"]
     assert reason(world) == "Bound"
-    assert before["etcdClusterID"] != after["etcdClusterID"] == world.status(CLUSTER, "e")["clusterID"]
+    assert before["clusterID"] != after["clusterID"] == world.status(CLUSTER, "e")["clusterID"]
 
 
 def test_migration_does_not_overwrite_an_override_cluster(world: Simulation) -> None:
@@ -343,7 +343,7 @@ def test_prefix_in_the_override_cluster_belongs_to_the_first_binding(world: Simu
 
 def test_override_cluster_that_does_not_allow_the_namespace_is_not_used_or_held(world: Simulation) -> None:
     start_clusters(world)
-    world.user.edit(CLUSTER, "e", access={"bindingNamespaces": []})
+    world.user.edit(CLUSTER, "e", bindingNamespaces=[])
     start_api_server(world)
     world.user.separate_events("red")
     world.settle()

@@ -75,7 +75,7 @@ def test_api_server_does_not_follow_a_recreated_cluster_that_omits_its_namespace
         world.run(5)
     world.user.delete_namespace("ns")
     world.settle()
-    world.user.create_cluster("a", access={"bindingNamespaces": []})
+    world.user.create_cluster("a", bindingNamespaces=[])
     world.settle()
     assert world.phase(CLUSTER, "a") == "Blocked"
     world.user.accept_other_data("a")
@@ -176,7 +176,7 @@ def test_tenant_leaves_one_object_outside_its_namespace(world: Simulation) -> No
         world.run_until(lambda: world.is_ready(BINDING, "red"))
         world.user.delete(BINDING, "red")
     world.user.delete_namespace("red")
-    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
+    world.user.edit(CLUSTER, "a", bindingNamespaces=[])
     world.settle()
     assert len(world.store.all("ConfigMap")) == before + 1
     world.recreate_cluster("a")
@@ -257,7 +257,7 @@ def test_blocked_binding_renews_its_certificate_until_access_is_revoked(
     renewed = certificate_copy(world)
     assert renewed["tls.crt"] != first["tls.crt"]
 
-    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": []})
+    world.user.edit(CLUSTER, "a", bindingNamespaces=[])
     wait_for_renewal(world)
     assert certificate_copy(world) == renewed
 
@@ -522,7 +522,7 @@ def test_refused_tenant_does_not_inherit_the_keys_of_a_removed_tenant(world: Sim
     world.user.sync_api_server("blue")
     world.user.bind("blue", "a", prefix="/registry")
     world.settle()
-    world.user.edit(CLUSTER, "a", access={"bindingNamespaces": ["blue"]})
+    world.user.edit(CLUSTER, "a", bindingNamespaces=["blue"])
     world.settle()
     assert not world.is_ready(BINDING, "blue")
 

@@ -143,8 +143,8 @@ def _recreate_cluster(scene: Scene) -> None:
 
 
 def _toggle_binding_namespace(scene: Scene) -> None:
-    allowed = set(scene.spec.access.binding_namespaces) ^ {scene.random.choice(TENANTS)}
-    scene.edit(access={"bindingNamespaces": sorted(allowed)})
+    allowed = set(scene.spec.binding_namespaces) ^ {scene.random.choice(TENANTS)}
+    scene.edit(bindingNamespaces=sorted(allowed))
 
 
 def _toggle_unsupported_flag(scene: Scene) -> None:

@@ -180,13 +180,13 @@ class User:
         """Create a cluster that both tenants may bind to. `fields` are merged into its spec."""
         peer = {"mode": "Disabled" if client_ca == "Disabled" else "Managed"}
         tls = {"peer": peer, "client": {**self.client_tls(name, client_ca), "rotationGracePeriod": "5s"}}
-        spec = {"members": 1, "tls": tls, "proxy": {"enabled": False}, "access": {"bindingNamespaces": list(TENANTS)}}
+        spec = {"members": 1, "tls": tls, "proxy": {"enabled": False}, "bindingNamespaces": list(TENANTS)}
         self.create("EtcdCluster", name, merged(spec, fields))
 
     def create_neighbor(self, cluster: str, **fields: Any) -> None:
         """Create the other cluster of the namespace, with the same CA, access control and tenants as this one."""
         spec = self.specs["EtcdCluster", cluster]
-        shared = {field: copy.deepcopy(spec[field]) for field in ("tls", "accessControl", "access", "proxy")}
+        shared = {field: copy.deepcopy(spec[field]) for field in ("tls", "accessControl", "bindingNamespaces", "proxy")}
         self.create_cluster(NEIGHBORS[cluster], **shared, **fields)
 
     def replace_provided_ca(self, cluster: str) -> None:

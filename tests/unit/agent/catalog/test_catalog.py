@@ -34,7 +34,7 @@ def data_file(folder: Path, name: str) -> Path:
 async def refusal(store: Folder) -> str:
     with pytest.raises(AgentError) as raised:
         await select_point(Query(), store)
-    assert raised.value.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.TARGET_NOT_RECOVERABLE)
+    assert raised.value.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.TARGET_NOT_RESTORABLE)
     return str(raised.value)
 
 
@@ -80,7 +80,7 @@ async def test_unusable_latest_backup_is_not_skipped(store: Folder, tmp_path: Pa
         (tmp_path / "second.json").unlink()
     else:
         data_file(tmp_path, "second").unlink()
-    assert re.search("Backup second .* cannot be used.*nearest recoverable point.*z-first", await refusal(store))
+    assert re.search("Backup second .* cannot be used.*nearest restorable point.*z-first", await refusal(store))
 
 
 async def test_unusable_earlier_backup_does_not_matter(store: Folder, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""A merge gives the key prefixes the owners of the recovered revision, and changes no other role."""
+"""A merge gives the key prefixes the owners of the restored revision, and changes no other role."""
 
 from dataclasses import dataclass, field
 from pathlib import Path

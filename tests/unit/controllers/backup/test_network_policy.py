@@ -22,15 +22,15 @@ def policies(world: World) -> list[str]:
     return [name.rpartition("-")[2] for kind, _, name in world.objects if kind == "NetworkPolicy"]
 
 
-def policy_with(access: Manifest, **backup: Any) -> Manifest | None:
+def policy_with(network: Manifest, **backup: Any) -> Manifest | None:
     observed = backup_observation(
-        cluster=etcd_cluster(access=access), backup=EtcdBackup.model_validate(raw_backup(**backup))
+        cluster=etcd_cluster(network=network), backup=EtcdBackup.model_validate(raw_backup(**backup))
     )
     return build_job_policy(observed, {"metadata": {"name": "job"}}, "operators")
 
 
-def egress_with(access: Manifest, **backup: Any) -> list[Manifest]:
-    policy = policy_with(access, **backup)
+def egress_with(network: Manifest, **backup: Any) -> list[Manifest]:
+    policy = policy_with(network, **backup)
     assert policy is not None
     return list(policy["spec"]["egress"])
 
@@ -86,7 +86,7 @@ def test_additional_container_gets_no_open_egress(field: str) -> None:
 
 
 def test_disabled_policy_is_not_built() -> None:
-    assert policy_with({"networkPolicy": "Disabled"}) is None
+    assert policy_with({"policy": {"enabled": False}}) is None
 
 
 def test_sidecar_gets_egress_from_the_cluster_but_not_from_an_editable_annotation() -> None:

@@ -114,7 +114,7 @@ def test_older_binding_that_is_refused_does_not_displace_the_owner() -> None:
 
 async def test_another_namespace_never_receives_the_root_certificate() -> None:
     kube = fakes.FakeKube()
-    spec = {"accessControl": {"enabled": True}, "access": {"bindingNamespaces": ["red"]}}
+    spec = {"accessControl": {"enabled": True}, "bindingNamespaces": ["red"]}
     kube.put("EtcdCluster", "a", {**fakes.cluster(), "spec": spec})
     kube.put("Secret", "a-client", fakes.secret(fakes.ACCESS))
     binding = fakes.binding(clusterRef={"name": "a", "namespace": "ns"}, target={"manual": {}})

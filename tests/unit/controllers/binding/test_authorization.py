@@ -32,7 +32,7 @@ def guest_binding(**spec: Any) -> Manifest:
 
 
 def cluster_allowing(*namespaces: str) -> Manifest:
-    return {**cluster(), "spec": {"access": {"bindingNamespaces": list(namespaces)}}}
+    return {**cluster(), "spec": {"bindingNamespaces": list(namespaces)}}
 
 
 @pytest.mark.parametrize("status", [{}, RESERVATION], ids=["older", "forged or former reservation"])

@@ -390,7 +390,7 @@ def test_deleting_refused_binding_leaves_workload_unchanged(kube: FakeKube, reco
 
 
 def test_extra_key_in_secret_copy_causes_no_write(kube: FakeKube, reconcile: ReconcileRunner) -> None:
-    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"access": {"bindingNamespaces": ["ns"]}}}, "home")
+    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"bindingNamespaces": ["ns"]}}, "home")
     kube.put("Secret", "a-client", secret(ACCESS), "home")
     kube.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
     reconcile(4)
@@ -404,7 +404,7 @@ def test_extra_key_in_secret_copy_causes_no_write(kube: FakeKube, reconcile: Rec
 
 def test_certificate_in_use_is_not_replaced_for_another_cluster(kube: FakeKube, reconcile: ReconcileRunner) -> None:
     for name in ("a", "e2"):
-        kube.put("EtcdCluster", name, {**cluster(), "spec": {"access": {"bindingNamespaces": ["ns"]}}}, "home")
+        kube.put("EtcdCluster", name, {**cluster(), "spec": {"bindingNamespaces": ["ns"]}}, "home")
         kube.put("Secret", f"{name}-client", secret({**ACCESS, "ca.crt": name.encode()}), "home")
     kube.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
     reconcile(5)
@@ -471,7 +471,7 @@ def test_oversized_binding_of_another_tenant_delays_only_a_new_reservation(
             raise TooLarge("the object huge has more than 20000 values", request="GET /tenant")
         return await list_objects(resource, namespace, **options)
 
-    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"access": {"bindingNamespaces": ["ns", "tenant"]}}}, "home")
+    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"bindingNamespaces": ["ns", "tenant"]}}, "home")
     kube.put("Secret", "a-client", secret(ACCESS), "home")
     kube.put("ApiServerBinding", "b", binding(clusterRef={"name": "a", "namespace": "home"}))
     reconcile(5 if is_bound else 0)

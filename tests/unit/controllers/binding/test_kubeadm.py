@@ -39,7 +39,7 @@ TARGET = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
 
 
 def exposed_cluster(*, exposure: str = "Internal", service: str = "NodePort") -> EtcdCluster:
-    base = cluster(access={"memberExposure": exposure}, proxy={"service": {"type": service}})
+    base = cluster(network={"memberExposure": exposure}, proxy={"service": {"type": service}})
     raw = base.model_dump(by_alias=True, exclude_none=True, mode="json")
     raw["status"]["endpoints"]["external"] = URLS if service != "ClusterIP" else []
     for index, member in enumerate(raw["status"]["members"]):
@@ -499,7 +499,7 @@ def test_unreachable_control_plane_gives_unknown_status() -> None:
 
 def with_status(observed: Observation, **status: Any) -> Observation:
     """Return the observation with the desired arguments recorded in the binding's status."""
-    fields = {"arguments": list(desired_config(observed).arguments), "clusterUID": "k", **status}
+    fields = {"arguments": list(desired_config(observed).arguments), "targetUID": "k", **status}
     raw = observed.binding.model_dump(by_alias=True, exclude_none=True, mode="json") | {"status": fields}
     return replace(observed, binding=type(observed.binding).model_validate(raw), raw=raw)
 
@@ -507,7 +507,7 @@ def with_status(observed: Observation, **status: Any) -> Observation:
 def test_kubeconfig_for_another_cluster_is_refused() -> None:
     observed = with_status(observe_nodes(configured_node("n1")))
     assert rules.find_problem(observed, desired_config(observed)) is None
-    problem = rules.find_problem(with_status(observed, clusterUID="another"), desired_config(observed))
+    problem = rules.find_problem(with_status(observed, targetUID="another"), desired_config(observed))
     assert problem
     assert problem.reason == "TargetClusterChanged"
 

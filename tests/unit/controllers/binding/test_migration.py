@@ -222,7 +222,7 @@ def test_check_changes_nothing_and_reserves_nothing(migration: Migration) -> Non
     assert migration.verdict == READY
     assert repr(migration.tenant.objects) == before
     assert migration.host.writes == ["status b"]
-    assert migration.binding.status["clusterUID"] == KUBE_SYSTEM
+    assert migration.binding.status["targetUID"] == KUBE_SYSTEM
     assert "arguments" not in migration.binding.status
 
 

@@ -170,7 +170,7 @@ def test_kubeadm_nodes_follow_an_override_and_its_removal(scenario: Scenario, cr
     for crash in (CrashPoint(at=crash_at, after=True), CrashPoint()):
         with suppress(Killed):
             scenario.run_operator(crash, lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
-    expected = {"name": "e", "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}
+    expected = {"name": "e", "servers": [EXTERNAL_URL], "clusterID": "e1"}
     assert status(scenario.host)["overrides"] == [expected]
 
     def is_removed(_: Scenario) -> bool:
@@ -269,9 +269,9 @@ def test_first_kubeadm_switch_is_not_recorded_while_the_agent_can_refuse_it(monk
     scenario.bind(overrides=overrides("e"))
     scenario.run_operator(CrashPoint(), lambda _: bool(scenario.tenant.agents()))
     assert not [key for key in scenario.host.objects if key[0] == "ConfigMap"]
-    assert "etcdClusterID" not in json.dumps(status(scenario.host))
+    assert "clusterID" not in json.dumps(status(scenario.host))
     scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
-    assert status(scenario.host)["overrides"] == [{"name": "e", "servers": [EXTERNAL_URL], "etcdClusterID": "e1"}]
+    assert status(scenario.host)["overrides"] == [{"name": "e", "servers": [EXTERNAL_URL], "clusterID": "e1"}]
 
 
 # --- Other overrides are refused

@@ -346,7 +346,7 @@ def test_pods_are_not_judged_while_the_addresses_of_the_cluster_are_unknown() ->
 # kubeadm targets
 
 
-@pytest.mark.parametrize("status", [{"clusterUID": None}, {"arguments": []}])
+@pytest.mark.parametrize("status", [{"targetUID": None}, {"arguments": []}])
 def test_no_agent_starts_before_the_reservation_is_published(status: Manifest) -> None:
     observed = nodes.with_status(nodes.observe_nodes(nodes.node("n1")))
     assert configure(observed).steps
@@ -394,7 +394,7 @@ def test_certificate_is_not_sent_to_a_node_with_other_flags(flags: dict[str, str
 def test_certificate_is_not_sent_for_a_binding_that_was_never_accepted() -> None:
     observed = renewal.observe(renewal.without_agent("n1"))
     assert renewal.renewal_steps(observed)
-    assert not renewal.renewal_steps(with_binding(observed, status={"etcdClusterID": None}))
+    assert not renewal.renewal_steps(with_binding(observed, status={"clusterID": None}))
 
 
 def test_renewal_waits_for_a_running_agent_and_never_interrupts_it() -> None:
@@ -576,7 +576,7 @@ def test_agents_are_not_withdrawn_during_a_restore_or_from_another_cluster() -> 
     for plan in (withdraw_agents, migrate):
         assert plan(observed).steps
         assert not plan(with_restore(observed, "Starting")).steps
-        assert not plan(with_binding(observed, status={"clusterUID": "another"})).steps
+        assert not plan(with_binding(observed, status={"targetUID": "another"})).steps
         assert not plan(with_binding(observed, metadata={"finalizers": []})).steps
 
 

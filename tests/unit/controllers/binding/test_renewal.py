@@ -55,7 +55,7 @@ def edit_cluster(kube: FakeKube, **patch: Any) -> None:
 
 
 def create_guest(kube: FakeKube, **spec: Any) -> None:
-    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"access": {"bindingNamespaces": ["ns"]}}}, "home")
+    kube.put("EtcdCluster", "a", {**cluster(), "spec": {"bindingNamespaces": ["ns"]}}, "home")
     kube.put("Secret", "a-client", secret(ACCESS), "home")
     kube.put("ApiServerBinding", "b", binding(clusterRef=REFERENCE, **spec))
 
@@ -94,7 +94,7 @@ def lose_prefix(kube: FakeKube) -> None:
 
 
 REFUSALS: dict[str, Callable[[FakeKube], object]] = {
-    "NamespaceNotAllowed": lambda kube: edit_cluster(kube, spec={"access": None}),
+    "NamespaceNotAllowed": lambda kube: edit_cluster(kube, spec={"bindingNamespaces": None}),
     "ClusterIDMismatch": lambda kube: edit_cluster(kube, status={"bootstrap": {"clusterID": "2"}}),
     "PrefixConflict": lose_prefix,
     "AccessRefused": lambda kube: edit_cluster(
@@ -170,7 +170,7 @@ def observe(*control_plane: ControlPlaneNode, **spec: Any) -> Observation:
     """Observe an accepted binding whose EtcdCluster has renewed the certificate and added a CA."""
     base = parsed_binding(target=nodes.TARGET, **spec)
     published = nodes.desired_config(nodes.observe_nodes()).arguments
-    status = base.status.model_copy(update={"cluster_uid": "k", "etcd_cluster_id": "1", "arguments": published})
+    status = base.status.model_copy(update={"target_uid": "k", "cluster_id": "1", "arguments": published})
     accepted = base.model_copy(update={"status": status})
     return nodes.observe_nodes(*control_plane, binding=accepted, client_secret_data=RENEWED)
 
@@ -202,7 +202,7 @@ def test_node_on_another_etcd_gets_no_files() -> None:
     assert not renewal_steps(observe(nodes.node("n1")))
 
 
-@pytest.mark.parametrize("changes", [{"cluster_uid": "other"}, {"cluster_uid": None}, {"etcd_cluster_id": "2"}])
+@pytest.mark.parametrize("changes", [{"target_uid": "other"}, {"target_uid": None}, {"cluster_id": "2"}])
 def test_nodes_get_no_files_for_another_cluster(changes: dict[str, Any]) -> None:
     observed = observe(without_agent("n1"))
     changed = observed.binding.model_copy(update={"status": observed.binding.status.model_copy(update=changes)})

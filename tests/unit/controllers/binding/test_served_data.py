@@ -84,7 +84,7 @@ def test_data_that_descends_from_the_served_data_is_followed(
 
     reconcile(5)
 
-    assert (bound_reason(kube), status(kube)["etcdClusterID"]) == ("Bound", "2")
+    assert (bound_reason(kube), status(kube)["clusterID"]) == ("Bound", "2")
 
 
 def test_backup_from_before_a_restore_is_the_same_data(kube: FakeKube, reconcile: ReconcileRunner) -> None:
@@ -111,7 +111,7 @@ def test_consent_covers_one_recreation(kube: FakeKube, reconcile: ReconcileRunne
     reconcile(5)
     put_cluster(kube, "2", uid="second", accepted="second")
     reconcile(5)
-    assert (bound_reason(kube), status(kube)["etcdClusterID"]) == ("Bound", "2")
+    assert (bound_reason(kube), status(kube)["clusterID"]) == ("Bound", "2")
 
     put_cluster(kube, "3", uid="third", accepted="second")
     reconcile(5)
@@ -144,7 +144,7 @@ def test_binding_that_never_switched_remembers_nothing(kube: FakeKube, reconcile
 
     reconcile(5)
 
-    assert "etcdClusterID" not in status(kube)
+    assert "clusterID" not in status(kube)
     assert not [key for key in kube.objects if key[0] == "ConfigMap"]
 
 

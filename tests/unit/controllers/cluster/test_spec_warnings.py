@@ -51,7 +51,7 @@ def etcd_container(**fields: Any) -> dict[str, Any]:
         ),
         (etcd_container(envFrom=[{"configMapRef": {"name": "x"}}]), "SettingIgnored", "in spec.options"),
         ({"proxy": {"enabled": False, "replicas": 3}}, "SettingIgnored", "is false: spec.proxy.replicas."),
-        ({"access": {"networkPolicy": "Disabled", "from": PEERS}}, "SettingIgnored", "spec.access.from"),
+        ({"network": {"policy": {"enabled": False}, "from": PEERS}}, "SettingIgnored", "spec.network.from"),
         ({"storage": {"medium": "Memory", "storageClassName": "x"}}, "SettingIgnored", "storageClassName"),
         ({"tls": {"client": {"mode": "Disabled", "extraSANs": ["x"]}}}, "SettingIgnored", "extraSANs"),
         ({"tls": {**TLS_OFF, "caDuration": "90000h"}}, "SettingIgnored", "spec.tls.caDuration"),
@@ -74,7 +74,7 @@ def test_ineffective_setting_is_reported(spec: dict[str, Any], reason: str, text
         {"tls": TLS_OFF},
         {"storage": {"size": "1Gi"}, "options": {"quotaBackendBytes": "64Mi", "snapshotCount": 395}},
         {"proxy": {"enabled": False, "image": "mirror/haproxy:3"}},
-        {"access": {"from": PEERS}},
+        {"network": {"from": PEERS}},
         etcd_container(envFrom=[{"prefix": "GO", "configMapRef": {"name": "x"}}]),
         etcd_container(envFrom=5),
     ],
@@ -141,10 +141,10 @@ def test_etcd_variable_on_the_stateful_set_is_reported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("ready", "policy", "is_reported"), [(False, "Managed", True), (True, "Managed", False), (False, "Disabled", False)]
+    ("ready", "has_policy", "is_reported"), [(False, True, True), (True, True, False), (False, False, False)]
 )
-def test_unready_sidecar_points_to_the_network_policy(ready: bool, policy: str, is_reported: bool) -> None:
+def test_unready_sidecar_points_to_the_network_policy(ready: bool, has_policy: bool, is_reported: bool) -> None:
     sidecar = {"name": "mesh", "ready": ready, "state": {"running": {"startedAt": EARLIER}}}
-    observed = observation(access={"networkPolicy": policy})
+    observed = observation(network={"policy": {"enabled": has_policy}})
     observed = edited(observed, "pods", "a-0", lambda pod: pod["status"]["containerStatuses"].append(sidecar))
     assert ("not ready: mesh. NetworkPolicy a-members" in warning(observed)) == is_reported

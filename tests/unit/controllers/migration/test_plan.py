@@ -150,14 +150,14 @@ def make_cluster(request_id: str, changes: Changes) -> EtcdCluster | None:
         status["restore"] = progress | changes["progress"]
     raw = {
         "metadata": {"name": "a", "namespace": "ns", "uid": "uid-a", "generation": 1},
-        "spec": {"access": {"networkPolicy": "Disabled"}},
+        "spec": {"network": {"policy": {"enabled": False}}},
         "status": status,
     }
     return EtcdCluster.model_validate(merged(raw, changes["cluster"]))
 
 
 def make_binding(observed: Observation, instructions: BindingMigration, patch: Manifest) -> ApiServerBinding:
-    status = conditions("ReadyForCutover")["status"] | {"clusterUID": "uid-k", "observedGeneration": 1}
+    status = conditions("ReadyForCutover")["status"] | {"targetUID": "uid-k", "observedGeneration": 1}
     status["migration"] = {"observedInstructions": instructions.to_annotation()}
     raw = merged(observed.builder.binding(instructions), {"metadata": {"generation": 1}, "status": status})
     return ApiServerBinding.model_validate(merged(raw, patch))
@@ -270,7 +270,7 @@ def test_cutover_needs_a_present_request(changes: Changes, expected: list[str]) 
         ({"binding": conditions("ReadyForCutover", "Unknown")}, "Checking"),
         ({"binding": TERMINATING}, "Checking"),
         ({"binding": {"spec": {"prefix": "/other"}}}, "Checking"),
-        ({"binding": {"status": {"clusterUID": "another"}}}, "Checking"),
+        ({"binding": {"status": {"targetUID": "another"}}}, "Checking"),
         ({"binding": conditions("ReadyForCutover", "False")}, "Blocked"),
         ({"cluster": conditions("Ready", "False")}, "Blocked"),
         ({"cluster": conditions("Ready", generation=0)}, "Blocked"),

@@ -16,7 +16,7 @@ from support import schedules
 
 STORE = {"s3": {"bucket": "etcd"}}
 SIDECAR = {"spec": {"containers": [{"name": "extra", "image": "extra"}]}}
-BACKUPS_TO = {"access": {"backupsTo": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}}
+BACKUPS_TO = {"network": {"backupsTo": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]}}
 
 
 def check(cluster: Mapping[str, object], pod: Pod | None = None, **spec: object) -> StoreRun:

@@ -23,7 +23,7 @@ from support.restores import LOCATION, LONG_AGO, NOW, manifest
 STORE = {"store": as_json(LOCATION.store)}
 CLUSTER = etcd_cluster(
     status={"bootstrap": {"clusterID": "c1", "id": "i"}, "restoreHistory": ["c0/replaced"]},
-    access={"backupsTo": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]},
+    network={"backupsTo": [{"ipBlock": {"cidr": "192.0.2.0/24"}}]},
 )
 
 
@@ -81,9 +81,9 @@ def test_foreign_data_is_restored_only_by_name(
         ("StoreError", True, "WaitingForBackup"),
         ("BackupAmbiguous", True, "WaitingForBackup"),
         ("BackupAmbiguous", False, "BackupAmbiguous"),
-        ("BackupNotFound", False, "TargetNotRecoverable"),
-        ("StoreEmpty", False, "TargetNotRecoverable"),
-        ("SegmentDamaged", False, "TargetNotRecoverable"),
+        ("BackupNotFound", False, "TargetNotRestorable"),
+        ("StoreEmpty", False, "TargetNotRestorable"),
+        ("SegmentDamaged", False, "TargetNotRestorable"),
         ("DecryptionKeyMissing", False, "IdentityInvalid"),
     ],
 )
@@ -101,7 +101,7 @@ def test_result_of_another_task_or_of_a_deleted_pod_is_ignored() -> None:
 
 
 def test_pod_has_the_egress_limits_of_the_cluster_that_gets_the_data() -> None:
-    assert ended(found()).task.access == CLUSTER.spec.access
+    assert ended(found()).task.network == CLUSTER.spec.network
 
 
 @pytest.mark.parametrize(

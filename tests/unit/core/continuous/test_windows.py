@@ -77,7 +77,7 @@ def test_other_files_are_ignored(name: str) -> None:
     assert Recording().with_files([name]) == Recording()
 
 
-def test_late_revisions_can_be_recovered_only_by_number() -> None:
+def test_late_revisions_can_be_restored_only_by_number() -> None:
     bases, stored = [base(5, 2)], recording(span(1, 10, 0, 10.9), span(11, 20), span(21, 30, 40.1, 50))
     assert periods(bases, stored) == [(2, 10), (41, 50)]
     assert choice(Target(revision=15), bases, stored) == "b5"

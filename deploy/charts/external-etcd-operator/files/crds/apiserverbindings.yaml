@@ -81,7 +81,7 @@ spec:
                   rule: '!has(self.target.manual) || self.deletionPolicy != ''Revert'''
                 - fieldPath: .stackedEtcd
                   message: may be Retire only with spec.target.kubeadm
-                  rule: self.stackedEtcd == 'Keep' || has(self.target.kubeadm)
+                  rule: self.stackedEtcd == 'Retain' || has(self.target.kubeadm)
                 - fieldPath: .overrides
                   message: 'must name another EtcdCluster than spec.clusterRef: remove the entry to store Events
                     there'
@@ -103,7 +103,7 @@ spec:
                       maxLength: 253
                     namespace:
                       description: Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster
-                        in another namespace must list the binding's namespace in spec.access.bindingNamespaces.
+                        in another namespace must list the binding's namespace in spec.bindingNamespaces.
                       type: string
                       minLength: 1
                       maxLength: 63
@@ -369,12 +369,12 @@ spec:
                 stackedEtcd:
                   description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
                     them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
-                    and keeps the data directory. Returning to Keep does not start them again.'
+                    and keeps the data directory. Returning to Retain does not start them again.'
                   type: string
                   enum:
-                    - Keep
+                    - Retain
                     - Retire
-                  default: Keep
+                  default: Retain
             status:
               description: Observed state of the binding.
               type: object
@@ -420,12 +420,12 @@ spec:
                     were up to date.
                   type: string
                   maxLength: 512
-                clusterUID:
+                targetUID:
                   description: UID of the target cluster's kube-system namespace, recorded on first use. No other
                     cluster can be bound.
                   type: string
                   maxLength: 512
-                etcdClusterID:
+                clusterID:
                   description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
                     and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
                   type: string
@@ -463,8 +463,8 @@ spec:
                         items:
                           type: string
                           maxLength: 512
-                      etcdClusterID:
-                        description: ID of the etcd cluster that has the Events, like status.etcdClusterID.
+                      clusterID:
+                        description: ID of the etcd cluster that has the Events, like status.clusterID.
                         type: string
                         maxLength: 512
                 instances:

@@ -434,7 +434,7 @@ spec:
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 continuous:
-                  description: Recording of every revision, which allows a restore to any moment in status.recoveryWindows.
+                  description: Recording of every revision, which allows a restore to any moment in status.restoreWindows.
                   type: object
                   properties:
                     enabled:
@@ -754,14 +754,14 @@ spec:
                         description: etcd's cluster ID in hexadecimal.
                         type: string
                         maxLength: 512
-                recoveryWindows:
+                restoreWindows:
                   description: The periods to which spec.continuous allows a restore, oldest first. Only the latest
                     32 are listed.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-type: atomic
                   items:
-                    description: A period in which every moment can be recovered.
+                    description: A period in which every moment can be restored.
                     type: object
                     required:
                       - clusterID
@@ -773,12 +773,12 @@ spec:
                         type: string
                         maxLength: 512
                       start:
-                        description: Earliest time that can be recovered.
+                        description: Earliest time that can be restored.
                         type: string
                         format: date-time
                         maxLength: 64
                       end:
-                        description: Latest time that can be recovered. It is omitted while the window grows.
+                        description: Latest time that can be restored. It is omitted while the window grows.
                         type: string
                         format: date-time
                         maxLength: 64
@@ -908,7 +908,7 @@ spec:
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the
-                    store has passed its test. With spec.continuous, the latest writes must also be recoverable.'
+                    store has passed its test. With spec.continuous, the latest writes must also be restorable.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -3,7 +3,7 @@
 Each Job has its own NetworkPolicy, because a stored backup can be looked up or deleted without an EtcdCluster.
 """
 
-from etcd_operator.api.cluster.access import AccessSpec
+from etcd_operator.api.cluster.network import NetworkSpec
 from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.store_pod import has_extra_containers
@@ -18,19 +18,19 @@ _EGRESS_NOT_GRANTED = Event(
     reason="EgressNotGranted",
     message="The NetworkPolicy of the backup Job has no egress rules, because they would let the pod's additional "
     "containers reach any destination. If the namespace denies egress by default, list the object store in "
-    "spec.access.backupsTo of the EtcdCluster.",
+    "spec.network.backupsTo of the EtcdCluster.",
 )
 
 
 def build_job_policy(observed: Observation, job: Manifest, operator_namespace: str) -> Manifest | None:
     """Build the policy of a Job, or return None if the EtcdCluster disables NetworkPolicies."""
-    access = observed.cluster.spec.access if observed.cluster else AccessSpec()
-    if access.network_policy == "Disabled":
+    network = observed.cluster.spec.network if observed.cluster else NetworkSpec()
+    if not network.policy.enabled:
         return None
     members = pods(selector_labels(observed.backup.spec.cluster_ref.name))
     egress = [allow_to(members, CLIENT_PORT), *allow_dns()]
     if observed.backup.spec.store.volume is None:
-        egress.append(allow_object_store(access))
+        egress.append(allow_object_store(network))
     ingress = [allow_progress_reads(operator_namespace)]
     selector = {"matchLabels": {JOB_NAME_LABEL: job["metadata"]["name"]}}
     spec = policy_spec(selector, ingress=ingress, egress=None if _leaves_egress_to_namespace(observed) else egress)
@@ -45,12 +45,13 @@ def build_job_policy(observed: Observation, job: Manifest, operator_namespace: s
 def _leaves_egress_to_namespace(observed: Observation) -> bool:
     """Whether the policy must omit its egress rules, so that only the namespace's own policies govern egress.
 
-    Without `spec.access.backupsTo`, the rule for an object store allows all destinations. A policy applies to the whole
-    pod, so anyone who can create an EtcdBackup could add a container that escapes the restrictions of the namespace.
-    Containers from the EtcdCluster do not count, because whoever sets them can also set `spec.access.backupsTo`.
+    Without `spec.network.backupsTo`, the rule for an object store allows all destinations. A policy applies to the
+    whole pod, so anyone who can create an EtcdBackup could add a container that escapes the restrictions of the
+    namespace. Containers from the EtcdCluster do not count, because whoever sets them can also set
+    `spec.network.backupsTo`.
     """
     backup, cluster = observed.backup, observed.cluster
-    if backup.spec.store.volume or (cluster and cluster.spec.access.backups_to):
+    if backup.spec.store.volume or (cluster and cluster.spec.network.backups_to):
         return False
     return has_extra_containers(backup.spec.helpers if cluster else job_settings(backup, None))
 

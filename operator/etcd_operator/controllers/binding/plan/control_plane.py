@@ -31,8 +31,8 @@ def check_etcd_exposed(observed: Observation, desired: EtcdClientConfig | None) 
     if observed.binding.spec.target.kubeadm is None or cluster is None or client_config.desired_servers(observed):
         return None
     uses_members = observed.binding.spec.endpoints == "Members"
-    if uses_members and cluster.spec.access.member_exposure == "Internal":
-        remedy = "Set its spec.access.memberExposure to NodePort."
+    if uses_members and cluster.spec.network.member_exposure == "Internal":
+        remedy = "Set its spec.network.memberExposure to NodePort."
     elif not uses_members and (not cluster.spec.proxy.enabled or cluster.spec.proxy.service.type == "ClusterIP"):
         remedy = "Enable its proxy and set spec.proxy.service.type to NodePort or LoadBalancer."
     elif cluster.status.bootstrap is not None:
@@ -49,9 +49,9 @@ def check_target_reachable(observed: Observation, desired: EtcdClientConfig | No
     return observed.unreachable
 
 
-def check_cluster_uid(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
+def check_target_uid(observed: Observation, desired: EtcdClientConfig | None) -> Problem | None:
     """Reject a kubeconfig that now points to a different cluster. `spec.target` is immutable, but the Secret is not."""
-    bound_uid = observed.binding.status.cluster_uid
+    bound_uid = observed.binding.status.target_uid
     if observed.control_plane is None or bound_uid in (None, observed.control_plane.uid):
         return None
     return Problem(

@@ -4,7 +4,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.controllers.binding.plan import kubeadm, migration, overrides
-from etcd_operator.controllers.binding.plan.control_plane import check_cluster_uid
+from etcd_operator.controllers.binding.plan.control_plane import check_target_uid
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_revert_patch
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_kubeadm_config, patch_object
 from etcd_operator.controllers.binding.state.client_config import ORIGINAL, workload_revert_patch
@@ -26,7 +26,7 @@ _RETAIN_HINT = "To delete the binding without reverting, set spec.deletionPolicy
 def withdraw_agents(observed: Observation) -> BindingPlan:
     """Delete the node agents that wait for a migration."""
     steps = migration.plan_withdrawal(observed)
-    problem = observed.unreachable or check_cluster_uid(observed, None)
+    problem = observed.unreachable or check_target_uid(observed, None)
     return BindingPlan(steps=steps) if steps is not None and problem is None else retry_withdrawal(observed, problem)
 
 
@@ -71,7 +71,7 @@ def abandon_revert(cause: str) -> BindingPlan:
 
 def _revert_nodes(observed: Observation) -> BindingPlan:
     """Revert the next node. An unreachable cluster or a failing node is retried until the user sets Retain."""
-    if problem := check_cluster_uid(observed, None):
+    if problem := check_target_uid(observed, None):
         return abandon_revert(problem.message)
     unreachable = observed.unreachable
     if unreachable and unreachable.reason not in (Reason.API_SERVER_UNREACHABLE, Reason.TARGET_RESPONSE_INVALID):

@@ -18,7 +18,7 @@ from datetime import timedelta
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, UNREADABLE_MIGRATION, BindingMigration, MigrationNodeState
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.controllers.binding.plan import kubeadm, rules
-from etcd_operator.controllers.binding.plan.control_plane import api_server_containers, check_cluster_uid
+from etcd_operator.controllers.binding.plan.control_plane import api_server_containers, check_target_uid
 from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config_patch, overriding_flags
 from etcd_operator.controllers.binding.plan.messages import cluster_name, waiting_reason
 from etcd_operator.controllers.binding.plan.steps import (
@@ -55,7 +55,7 @@ _REQUIRED_SETTINGS = {
     "deletion_policy": "Retain",
     "overrides": (),
     "share_prefix": False,
-    "stacked_etcd": "Keep",
+    "stacked_etcd": "Retain",
 }
 _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
 
@@ -99,7 +99,7 @@ def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, i
     if migration.stage == "Check":
         plan = _report_problem(problem) if problem else MigrationPlan()
         nodes: dict[str, MigrationNodeState] = {node.name: "Pending" for node in observed.nodes}
-        steps = None if check_cluster_uid(observed, desired) else plan_withdrawal(observed)
+        steps = None if check_target_uid(observed, desired) else plan_withdrawal(observed)
         return replace(plan, steps=steps or (), nodes=nodes)
     if problem is None:
         assert desired is not None

@@ -17,7 +17,7 @@ def plan_renewal(observed: Observation, desired: EtcdClientConfig | None) -> tup
     if desired is None or observed.served_data is None or rules.is_access_refused(observed, desired):
         return ()
     if observed.control_plane is not None:
-        is_accepted = observed.binding.status.cluster_uid == observed.control_plane.uid
+        is_accepted = observed.binding.status.target_uid == observed.control_plane.uid
         if not is_accepted or check_node_conflict(observed, desired):
             return ()
         step = kubeadm.plan_renewal_step(observed, desired)

@@ -102,7 +102,7 @@ def _check_namespace_allowed(observed: Observation, desired: EtcdClientConfig | 
     return Problem(
         reason=Reason.NAMESPACE_NOT_ALLOWED,
         message=f"{cluster_name(observed)} does not exist or does not allow bindings from this namespace. Add"
-        f" {observed.binding.metadata.namespace} to its spec.access.bindingNamespaces.",
+        f" {observed.binding.metadata.namespace} to its spec.bindingNamespaces.",
     )
 
 
@@ -490,7 +490,7 @@ _RULES: tuple[_Rule, ...] = (
     control_plane.check_agent_image,
     _check_target_conflict,
     control_plane.check_node_conflict,
-    control_plane.check_cluster_uid,
+    control_plane.check_target_uid,
     _check_host_cluster,
     current_etcd.check_arguments_readable,
     overrides.check_supported,

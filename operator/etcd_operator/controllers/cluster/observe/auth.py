@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 def tracks_bindings(cluster: EtcdCluster) -> bool:
     """Whether the cluster's bindings need etcd users, or their prefixes need owners."""
     spec = cluster.spec
-    return spec.access_control.enabled or bool(spec.access.binding_namespaces or cluster.status.key_prefixes)
+    return spec.access_control.enabled or bool(spec.binding_namespaces or cluster.status.key_prefixes)
 
 
 def needs_auth_store(observed: Observation) -> bool:

@@ -221,9 +221,10 @@ class Observer:
 
     async def _read_server_urls(self, inventory: Inventory, *, refresh: bool) -> frozenset[str] | None:
         """Return the bindings' etcd URLs if a member Service may be obsolete. None means not needed or unknown."""
-        access, objects = inventory.cluster.spec.access, inventory.objects
+        network = inventory.cluster.spec.network
+        objects = inventory.objects
         members = {member for service in objects.services if (member := inventory.names.member_of_service(service))}
-        if not members or (access.member_exposure == "NodePort" and members <= objects.pods.keys()):
+        if not members or (network.member_exposure == "NodePort" and members <= objects.pods.keys()):
             return None
         listed = await self._list_bindings(inventory, refresh=refresh)
         return bindings.etcd_server_urls(listed) if listed else None

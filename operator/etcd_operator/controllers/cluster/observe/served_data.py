@@ -28,7 +28,7 @@ _WORKLOAD_KINDS = {"deployment": DEPLOYMENTS, "statefulSet": STATEFULSETS}
 _OBJECT_NAME = re.compile("[a-z0-9][a-z0-9.-]*")
 #: Each workload costs a request, and tenants can create records. Any further API server is assumed to be in use.
 MAX_WORKLOAD_READS = 32
-#: As many as `spec.access.bindingNamespaces` can list.
+#: As many as `spec.bindingNamespaces` can list.
 MAX_FORMER_TENANTS = 256
 
 

@@ -39,8 +39,8 @@ from etcd_operator.core.kube.network_policy import (
 
 
 def network_policies(applied: AppliedCluster) -> list[Manifest]:
-    """Build the policies that the cluster needs now. There are none if `spec.access.networkPolicy` is Disabled."""
-    if applied.spec.access.network_policy == "Disabled":
+    """Build the policies that the cluster needs now. There are none if `spec.network.policy.enabled` is false."""
+    if not applied.spec.network.policy.enabled:
         return []
     policies = [_members_policy(applied), _etcdctl_policy(applied)]
     if applied.proxy.enabled:
@@ -106,7 +106,7 @@ def _restore_policy(applied: AppliedCluster) -> Manifest:
         allow_from([staging_pods], RELAY_PORT),
         allow_progress_reads(applied.operator_namespace),
     ]
-    egress = [allow_to(relay, RELAY_PORT), allow_object_store(applied.spec.access), *allow_dns()]
+    egress = [allow_to(relay, RELAY_PORT), allow_object_store(applied.spec.network), *allow_dns()]
     return _policy(applied, applied.names.restore_policy, selector, ingress, egress)
 
 
@@ -117,15 +117,15 @@ def _policy(
 
 
 def _metrics_rules(applied: AppliedCluster, port: int) -> list[Manifest]:
-    peers = [*user_peers(applied.spec.access.metrics_from), *map(namespace, applied.metrics_namespaces)]
+    peers = [*user_peers(applied.spec.network.metrics_from), *map(namespace, applied.metrics_namespaces)]
     return [allow_from(peers, port)] if peers else []
 
 
 def _client_rule(applied: AppliedCluster) -> Manifest:
-    """Allow `spec.access.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
-    access = applied.spec.access
+    """Allow `spec.network.from`, labeled client pods and binding namespaces, or all sources if `from` is empty."""
+    network = applied.spec.network
     name = applied.names.name
     labeled_clients = [pods({CLIENT_OF: name}), pods({EVENTS_CLIENT_OF: name})]
-    binding_namespaces = map(namespace, sorted(access.binding_namespaces))
-    peers = [*user_peers(access.from_), *labeled_clients, *binding_namespaces] if access.from_ else []
+    binding_namespaces = map(namespace, sorted(applied.spec.binding_namespaces))
+    peers = [*user_peers(network.from_), *labeled_clients, *binding_namespaces] if network.from_ else []
     return allow_from(peers, CLIENT_PORT, HTTP_PORT)

@@ -16,7 +16,7 @@ RESERVED_PATHS = tuple(PurePosixPath(path) for path in ("/var/lib/etcd", "/etc/e
 _ALTERNATIVES = {
     **dict.fromkeys(("command", "args", "workingDir"), "spec.options to configure etcd"),
     "image": "spec.image and spec.version",
-    "ports": "spec.access.memberExposure to expose the members",
+    "ports": "spec.network.memberExposure to expose the members",
 }
 
 

@@ -58,8 +58,8 @@ def client_service(applied: AppliedCluster, *, through_proxy: bool = False) -> M
 
 
 def member_services(applied: AppliedCluster) -> list[Manifest]:
-    """Build one Service per member if `spec.access.memberExposure` is NodePort."""
-    if not applied.bootstrapped or applied.spec.access.member_exposure != "NodePort":
+    """Build one Service per member if `spec.network.memberExposure` is NodePort."""
+    if not applied.bootstrapped or applied.spec.network.member_exposure != "NodePort":
         return []
     return [_member_service(applied, member) for member in applied.members]
 

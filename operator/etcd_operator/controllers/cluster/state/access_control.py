@@ -192,7 +192,7 @@ def _binding_users(state: ClusterState) -> Iterator[User]:
 
 def allowed_identities(state: ClusterState) -> list[BindingIdentity]:
     """Return the identities that have a Secret and whose namespace may use the cluster."""
-    namespaces = {state.applied.names.namespace, *state.observed.cluster.spec.access.binding_namespaces}
+    namespaces = {state.applied.names.namespace, *state.observed.cluster.spec.binding_namespaces}
     return [identity for identity in stored_identities(state.observed) if identity.namespace in namespaces]
 
 
@@ -276,7 +276,7 @@ def _has_access(state: ClusterState, identity: BindingIdentity, *, has_reservati
 def pending_owner_changes(state: ClusterState) -> list[AuthChange]:
     """Return the requests that record the owners of prefixes. Without access control, nothing waits for them."""
     observed = state.observed
-    is_shared = observed.cluster.spec.access.binding_namespaces or any(
+    is_shared = observed.cluster.spec.binding_namespaces or any(
         owner.namespace != observed.names.namespace for owner in prefix_owners(observed)
     )
     of_clients = _granted_prefixes(state) if is_shared else []

@@ -27,7 +27,7 @@ def needs_nodes(spec: EtcdClusterSpec, names: Names, services: Iterable[str]) ->
     """Whether the spec requests a NodePort, or a per-member Service still exists."""
     uses_node_port = (
         spec.proxy.enabled and spec.proxy.service.type == "NodePort"
-    ) or spec.access.member_exposure == "NodePort"
+    ) or spec.network.member_exposure == "NodePort"
     return uses_node_port or any(map(names.member_of_service, services))
 
 
@@ -76,7 +76,7 @@ def external_urls(observed: Observation, scheme: str) -> tuple[str, ...]:
 
 def external_member_urls(observed: Observation, scheme: str, members: Sequence[str]) -> dict[str, str]:
     """Return the NodePort URL of each member that has a Service. New URLs are spread across nodes; old ones stay."""
-    if observed.cluster.spec.access.member_exposure != "NodePort":
+    if observed.cluster.spec.network.member_exposure != "NodePort":
         return {}
     ports = {
         member: _node_port(observed.objects.services.get(observed.names.member_service(member))) for member in members

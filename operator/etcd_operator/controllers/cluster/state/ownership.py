@@ -58,15 +58,15 @@ def derived_names(names: Names, spec: EtcdClusterSpec) -> list[tuple[str, str]]:
         derived.append(("Secret", names.request_keys))
     if spec.access_control.password_login.enabled:
         derived += [("Service", names.login), ("Secret", names.login), ("Secret", names.token_key)]
-    if spec.access.member_exposure == "NodePort":
+    if spec.network.member_exposure == "NodePort":
         derived += [("Service", names.member_service(member)) for member in names.members(spec.members)]
-    if spec.access.network_policy != "Disabled":
+    if spec.network.policy.enabled:
         derived += [("NetworkPolicy", names.members_policy), ("NetworkPolicy", names.etcdctl_policy)]
     if spec.proxy.enabled:
         derived += [(kind, names.proxy) for kind in ("Deployment", "ConfigMap", "Secret")]
         derived.append(("Service", names.members_service))
         if spec.proxy.replicas > 1:
             derived.append(("PodDisruptionBudget", names.proxy))
-        if spec.access.network_policy != "Disabled":
+        if spec.network.policy.enabled:
             derived.append(("NetworkPolicy", names.proxy))
     return derived

@@ -22,7 +22,7 @@ def deletion_condition(observed: Observation) -> ConditionState | None:
     if unreadable:
         causes.append(
             f"The operator cannot list the ApiServerBindings in namespace {list_names(unreadable)}. If no API server"
-            " there uses the cluster, remove the namespace from spec.access.bindingNamespaces."
+            " there uses the cluster, remove the namespace from spec.bindingNamespaces."
         )
     storage, advice = observed.cluster.spec.storage, ""
     if storage.medium == "Memory":

@@ -93,7 +93,7 @@ def _selector_warning(spec: EtcdClusterSpec) -> str | None:
 def _sidecar_warning(state: ClusterState) -> str | None:
     """Point to the NetworkPolicy if an additional container does not become ready. It may have been injected."""
     observed = state.observed
-    if observed.cluster.spec.access.network_policy == "Disabled":
+    if not observed.cluster.spec.network.policy.enabled:
         return None
     pods = [pod for pod in observed.objects.pods.values() if observed.at - pod.created_at > SIDECAR_START_TIMEOUT]
     stuck = {

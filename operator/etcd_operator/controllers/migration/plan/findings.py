@@ -179,7 +179,7 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
     quota = cluster.spec.options.quota_backend_bytes
     if _QUOTA_WARNING_FRACTION * quota.bytes < facts.size_bytes < quota.bytes:
         message = f"The copy almost fills the target's quota of {quota}. Increase its spec.options.quotaBackendBytes."
-        yield _problem(MigrationReason.QUOTA_ALMOST_FULL, message)
+        yield _problem(MigrationReason.QUOTA_NEARLY_FULL, message)
     estimate = estimate_downtime(observed, facts)
     if _TIMEOUT_MARGIN_FACTOR * estimate.total_seconds() > spec.fence_timeout.total_seconds():
         message = (

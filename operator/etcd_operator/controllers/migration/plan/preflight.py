@@ -193,7 +193,7 @@ def _check_task(observed: Observation) -> CheckTask | None:
     )
     if migration.spec.kubeadm is None:
         return task
-    kubernetes_uid = observed.binding.status.cluster_uid if observed.binding else None
+    kubernetes_uid = observed.binding.status.target_uid if observed.binding else None
     if kubernetes_uid is None and observed.binding_readiness is None:
         return None
     return replace(task, kubernetes_prefix=migration.spec.kubeadm.prefix, kubernetes_uid=kubernetes_uid or "")
@@ -233,8 +233,8 @@ def _evaluate_check(observed: Observation, pod: Pod) -> Preflight:
     assert cluster is not None
     blockers = []
     for item in result.blockers:
-        is_limited = item.reason == CheckReason.SOURCE_UNREACHABLE and cluster.spec.access.backups_to
-        hint = f"spec.access.backupsTo of EtcdCluster {observed.cluster_name} must include the source."
+        is_limited = item.reason == CheckReason.SOURCE_UNREACHABLE and cluster.spec.network.backups_to
+        hint = f"spec.network.backupsTo of EtcdCluster {observed.cluster_name} must include the source."
         blockers.append(Problem(reason=item.reason, message=sentences(item.message, hint if is_limited else "")))
     warnings = [Problem(reason=item.reason, message=item.message) for item in result.warnings]
     if facts is None:

@@ -182,7 +182,7 @@ def _check_rollback_rejected(observed: Observation) -> Outcome:
     else:
         return None
     if observed.snapshot and observed.snapshot.status.phase == "Completed":
-        message += f" To recover the previous data, restore EtcdBackup {observed.snapshot.metadata.name}."
+        message += f" To get the previous data back, restore EtcdBackup {observed.snapshot.metadata.name}."
     return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
 
 

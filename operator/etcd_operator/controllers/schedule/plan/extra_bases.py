@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from itertools import pairwise
 
-from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS, Retention
+from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS, Retention
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import base_of, replayable_recording
 
@@ -28,7 +28,7 @@ def surplus_bases(observed: Observation, retention: Retention, expired: Collecti
         and backup.revision < last_revisions[backup.cluster_id]
     ]
     reachable = [backup for backup in _reachable_bases(observed, bases) if backup in extra]
-    limit = max(retention.keep_last or 0, MAX_RECOVERY_WINDOWS if retention.max_age else MIN_BASES_AFTER_GAPS)
+    limit = max(retention.keep_last or 0, MAX_RESTORE_WINDOWS if retention.max_age else MIN_BASES_AFTER_GAPS)
     # One kind at a time, because the base from which another is reachable can be one of the oldest.
     return reachable or extra[:-limit]
 

@@ -17,7 +17,7 @@ from etcd_operator.controllers.schedule.state.recording import (
     base_of,
     client_url,
     current_span,
-    recovery_windows,
+    restore_windows,
     should_record,
 )
 from etcd_operator.core.backup.reasons import ScheduleReason
@@ -177,14 +177,14 @@ def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> b
 
 
 def find_recording_problem(observed: Observation) -> Problem | None:
-    """Return why the latest writes cannot be recovered, or None if they can be, or need not be."""
+    """Return why the latest writes cannot be restored, or None if they can be, or need not be."""
     if not observed.schedule.spec.continuous.enabled or observed.is_suspended or observed.cluster_spec is None:
         return None
     if not should_record(observed):
         return _waiting(f"Waiting for EtcdCluster {observed.schedule.spec.cluster_ref.name} to serve clients.")
     if current_span(observed) is None:
         return _describe_recorder(observed)
-    if any(window.end is None for window in recovery_windows(observed)):
+    if any(window.end is None for window in restore_windows(observed)):
         return None
     not_before = next_base_time(observed)
     if not_before and not_before > observed.at and _extra_base_interval(observed) > EXTRA_BASE_INTERVAL:

@@ -45,7 +45,7 @@ def find_due_test(observed: Observation) -> StoreRun | None:
         name=replay_pod_name(schedule),
         store=schedule.spec.store,
         settings=layer_settings(helper_settings(cluster), schedule.spec.helpers),
-        access=cluster.access if may_have_egress_rules(schedule, cluster) else None,
+        network=cluster.network if may_have_egress_rules(schedule, cluster) else None,
         test=ReplayTestTask(
             base=first.name, expected=second.name, etcd_version=observed.cluster.version or cluster.version
         ),
@@ -74,7 +74,7 @@ def plan_replay_test(observed: Observation) -> Plan:
     problem = None
     if last and last.error:
         message = sentences(
-            f"The revisions before backup {last.backup} failed their test, and cannot be recovered.",
+            f"The revisions before backup {last.backup} failed their test, and cannot be restored.",
             last.error,
             "The backups are not affected. Check the store. This reason remains until the next test passes.",
         )

@@ -33,7 +33,7 @@ def store_check_task(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> 
         store=spec.store,
         arguments=(*arguments, "--needs-deletion") if spec.retention else arguments,
         settings=layer_settings(helper_settings(cluster), spec.helpers),
-        access=cluster.access if may_have_egress_rules(schedule, cluster) else None,
+        network=cluster.network if may_have_egress_rules(schedule, cluster) else None,
     )
 
 

@@ -165,8 +165,8 @@ class Observation:
 
     @property
     def has_segments(self) -> bool:
-        """Whether continuous backup records, or has left something to recover."""
-        return self.schedule.spec.continuous.enabled or bool(self.schedule.status.recovery_windows)
+        """Whether continuous backup records, or has left something to restore."""
+        return self.schedule.spec.continuous.enabled or bool(self.schedule.status.restore_windows)
 
     @property
     def jitter(self) -> timedelta:

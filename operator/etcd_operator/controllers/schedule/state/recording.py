@@ -1,12 +1,12 @@
-"""Combines the recorder's report with the schedule's backups into what can be recovered."""
+"""Combines the recorder's report with the schedule's backups into what can be restored."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 
-from etcd_operator.api.continuous import RecoveryWindow
-from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
+from etcd_operator.api.continuous import RestoreWindow
+from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.continuous.segments import (
     Recording,
@@ -59,22 +59,22 @@ def bases(observed: Observation) -> list[Base]:
     return [base_of(observed, backup) for backup in observed.base_backups]
 
 
-def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
-    """Return the value of `status.recoveryWindows`."""
+def restore_windows(observed: Observation) -> tuple[RestoreWindow, ...]:
+    """Return the value of `status.restoreWindows`."""
     recording, span = replayable_recording(observed), current_span(observed)
     if recording is None:
         return tuple(
-            filter(None, (_keep(observed, window) for window in observed.schedule.status.recovery_windows or ()))
+            filter(None, (_keep(observed, window) for window in observed.schedule.status.restore_windows or ()))
         )
     windows = find_windows(bases(observed), recording.with_spans([span] if span else []))
     return tuple(
-        RecoveryWindow(
+        RestoreWindow(
             cluster_id=cluster_id_of(window.timeline),
             start=window.start,
             end=None if span and _grows_with(window, span) else window.end,
             after_hibernation=_follows_hibernation(observed, window, windows) or None,
         )
-        for window in windows[-MAX_RECOVERY_WINDOWS:]
+        for window in windows[-MAX_RESTORE_WINDOWS:]
     )
 
 
@@ -99,7 +99,7 @@ def _failed_test_spans(observed: Observation) -> Iterator[Span]:
 
 def _follows_hibernation(observed: Observation, window: Window, windows: Sequence[Window]) -> bool:
     """Whether this is the first window after a hibernation. A later gap has another cause."""
-    resumed_at, reported = observed.cluster.resumed_at, observed.schedule.status.recovery_windows or ()
+    resumed_at, reported = observed.cluster.resumed_at, observed.schedule.status.restore_windows or ()
     if any(earlier.after_hibernation and earlier.start == window.start for earlier in reported):
         return True
     if resumed_at is None or abs(window.start - resumed_at) >= MAX_RESUME_DELAY:
@@ -111,7 +111,7 @@ def _grows_with(window: Window, span: Span) -> bool:
     return window.timeline == span.timeline and window.end >= from_milliseconds(span.until_ms).replace(microsecond=0)
 
 
-def _keep(observed: Observation, window: RecoveryWindow) -> RecoveryWindow | None:
+def _keep(observed: Observation, window: RestoreWindow) -> RestoreWindow | None:
     """Reduce a reported window to what is still certain, while no recorder has said what the store has.
 
     The operator created each backup, and would have closed the window then if the recorder had stopped.

@@ -23,7 +23,7 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Secret
 from etcd_operator.core.pki.inspection import ca_bundle_digest, certificate_digest
 
-CLUSTER = {"metadata": {"name": "a", "namespace": "ns"}, "spec": {"access": {"bindingNamespaces": ["other"]}}}
+CLUSTER = {"metadata": {"name": "a", "namespace": "ns"}, "spec": {"bindingNamespaces": ["other"]}}
 NEW, NEWEST = ca_bundle_digest(b"new"), certificate_digest({"tls.crt": b"newest"})
 
 

@@ -98,16 +98,16 @@ def test_unlabeled_pod_is_looked_up_while_scaled_to_zero() -> None:
 class NodePortApi(RacingApi):
     """A fake API server with per-member Services, one binding, and nodes that are initially unreadable."""
 
-    def __init__(self, *members: str, access: str) -> None:
+    def __init__(self, *members: str, exposure: str) -> None:
         super().__init__()
-        self.members, self.access = members, access
+        self.members, self.exposure = members, exposure
         self.asked: list[str] = []
         self.unreadable = True
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Manifest | None:
         result = await super().get(resource, namespace, name)
         status = {"bootstrap": {"clusterID": "1", "id": "i"}}
-        return result and {**result, "spec": {"access": {"memberExposure": self.access}}, "status": status}
+        return result and {**result, "spec": {"network": {"memberExposure": self.exposure}}, "status": status}
 
     async def list(self, resource: Resource, namespace: str | None, **selected: Any) -> list[Manifest]:
         self.asked.append(resource.kind)
@@ -131,7 +131,7 @@ async def observe_repeatedly(kube: NodePortApi, *refresh: bool) -> list[Observat
 
 
 @pytest.mark.parametrize(
-    ("members", "access", "reads"),
+    ("members", "exposure", "reads"),
     [
         (("a-0", "a-2"), "NodePort", False),
         (("a-0", "a-7"), "NodePort", True),
@@ -140,9 +140,9 @@ async def observe_repeatedly(kube: NodePortApi, *refresh: bool) -> list[Observat
     ],
 )
 def test_server_urls_are_read_only_for_obsolete_member_services(
-    members: tuple[str, ...], access: str, reads: bool
+    members: tuple[str, ...], exposure: str, reads: bool
 ) -> None:
-    kube = NodePortApi(*members, access=access)
+    kube = NodePortApi(*members, exposure=exposure)
     listed = frozenset({"https://192.0.2.1:30000"}) if reads else None
     assert [item.bound_etcd_urls for item in asyncio.run(observe_repeatedly(kube, False, False, True))] == [listed] * 3
     # Without a watch, each observation also lists the bindings that a deletion would wait for.
@@ -156,12 +156,12 @@ async def test_failed_list_makes_bindings_unknown() -> None:
                 raise Unavailable(status=503, reason="x", message="x")
             return await super().list(resource, namespace, **selected)
 
-    (observed,) = await observe_repeatedly(FailingApi("a-0", access="Internal"), True)
+    (observed,) = await observe_repeatedly(FailingApi("a-0", exposure="Internal"), True)
     assert (observed.bound_etcd_urls, observed.accepted_bindings) == (None, None)
 
 
 def test_unreadable_nodes_are_retried_in_steady_state() -> None:
-    kube = NodePortApi(access="NodePort")
+    kube = NodePortApi(exposure="NodePort")
     assert [item.nodes and item.nodes[0].name for item in asyncio.run(observe_repeatedly(kube, False))] == ["n1"]
 
 

@@ -78,7 +78,7 @@ def test_no_policy_selects_the_users_client_pods() -> None:
 
 
 def test_access_from_admits_listed_peers_and_labeled_pods() -> None:
-    applied = desired_with(access={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
+    applied = desired_with(network={"from": [NETWORK], "metricsFrom": [PROMETHEUS]})
     members = allowed(applied, "a-members")
     assert members[CLIENT_PORT] == members[HTTP_PORT] == ["etcd-proxy", OPERATOR, NETWORK, *LABELED_CLIENTS]
     assert members[METRICS_PORT] == ["etcd-proxy", OPERATOR, PROMETHEUS]
@@ -97,22 +97,22 @@ def test_metrics_namespaces_can_reach_only_metrics_ports() -> None:
 
 
 def test_disabled_policies_are_not_built() -> None:
-    assert not network_policies(desired_with(access={"networkPolicy": "Disabled"}))
+    assert not network_policies(desired_with(network={"policy": {"enabled": False}}))
     assert "a-proxy" not in [policy["metadata"]["name"] for policy in network_policies(make_applied())]
 
 
 def test_binding_namespaces_are_admitted_automatically() -> None:
     bound = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "tenant"}}}
-    named = desired_with(access={"from": [NETWORK], "bindingNamespaces": ["tenant"]})
+    named = desired_with(network={"from": [NETWORK]}, bindingNamespaces=["tenant"])
     assert allowed(named, "a-members")[CLIENT_PORT] == ["etcd-proxy", OPERATOR, NETWORK, *LABELED_CLIENTS, bound]
     assert allowed(named, "a-proxy")[CLIENT_PORT] == [NETWORK, *LABELED_CLIENTS, bound, OPERATOR]
-    assert allowed(desired_with(access={"bindingNamespaces": ["tenant"]}), "a-proxy")[CLIENT_PORT] == [
+    assert allowed(desired_with(bindingNamespaces=["tenant"]), "a-proxy")[CLIENT_PORT] == [
         EVERYBODY,
         OPERATOR,
     ]
 
 
 def test_backup_pods_are_admitted_by_label() -> None:
-    assert LABELED_CLIENTS[0] in allowed(desired_with(access={"from": [NETWORK]}), "a-members")[CLIENT_PORT]
+    assert LABELED_CLIENTS[0] in allowed(desired_with(network={"from": [NETWORK]}), "a-members")[CLIENT_PORT]
     pod = build_save_job(backup_observation().backup, etcd_cluster(), image="operator:1")["spec"]["template"]
     assert LABELED_CLIENTS[0]["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()

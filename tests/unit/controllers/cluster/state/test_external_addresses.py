@@ -83,7 +83,7 @@ def test_no_external_urls_without_node_port(observed: Observation) -> None:
 
 
 def with_member_node_ports(*numbers: int, **status: Any) -> Observation:
-    observed = replace(observation(access={"memberExposure": "NodePort"}, status=status), nodes=nodes(*numbers))
+    observed = replace(observation(network={"memberExposure": "NodePort"}, status=status), nodes=nodes(*numbers))
     for index, member in enumerate(MEMBERS):
         observed = with_port(observed, f"{member}-node-port", 30000 + index)
     return observed
@@ -108,15 +108,15 @@ def test_member_keeps_its_published_node() -> None:
 
 
 def test_node_port_access_builds_one_service_per_member() -> None:
-    result = member_services(make_applied(access={"memberExposure": "NodePort"}))
+    result = member_services(make_applied(network={"memberExposure": "NodePort"}))
     assert [item["metadata"]["name"] for item in result] == [f"{member}-node-port" for member in MEMBERS]
     assert [item["spec"]["selector"][POD_NAME] for item in result] == list(MEMBERS)
     assert member_services(make_applied()) == []
-    assert member_services(make_applied(cluster_id=None, access={"memberExposure": "NodePort"})) == []
+    assert member_services(make_applied(cluster_id=None, network={"memberExposure": "NodePort"})) == []
 
 
 def test_services_follow_the_members() -> None:
-    wanted = proxy.sync_member_services(make_state(observation(access={"memberExposure": "NodePort"})))
+    wanted = proxy.sync_member_services(make_state(observation(network={"memberExposure": "NodePort"})))
     assert wanted
     assert {step.manifest["metadata"]["name"] for step in wanted.steps if isinstance(step, Apply)} == {
         f"{member}-node-port" for member in MEMBERS

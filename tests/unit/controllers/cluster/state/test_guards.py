@@ -320,8 +320,8 @@ def test_skipped_backup_is_marked_as_used() -> None:
 @pytest.mark.parametrize(
     ("metadata", "status", "expected"),
     [
-        ({}, {"etcdClusterID": "abc"}, True),
-        ({}, {"etcdClusterID": "def"}, False),
+        ({}, {"clusterID": "abc"}, True),
+        ({}, {"clusterID": "def"}, False),
         ({}, {}, True),
         ({}, {"phase": "Pending"}, False),
         ({}, {"phase": "Pending", "arguments": ["--etcd-servers"]}, True),

@@ -44,7 +44,7 @@ def test_pending_change_is_reported_by_field_path(change: dict[str, Any], path: 
         {"tls": {"sharedWithNamespaces": ["other"]}},
         {"paused": True},
         {"proxy": {"enabled": False}},
-        {"access": {"memberExposure": "NodePort", "networkPolicy": "Disabled"}},
+        {"network": {"memberExposure": "NodePort", "policy": {"enabled": False}}},
         {"tls": {"peer": {"mode": "Provided", "secretRef": {"name": "ca"}}}},
     ],
 )

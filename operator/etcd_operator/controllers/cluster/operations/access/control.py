@@ -172,7 +172,7 @@ def _describe_users(action: str, users: set[str]) -> str | None:
 def sync_binding_secrets(state: ClusterState) -> Plan | None:
     """Issue and renew the client certificates for the API servers of ApiServerBindings.
 
-    The Secrets for namespaces that are no longer in `spec.access.bindingNamespaces` are deleted.
+    The Secrets for namespaces that are no longer in `spec.bindingNamespaces` are deleted.
     """
     observed, applied = state.observed, state.applied
     identities = access_control.identities_with_certificates(state)
@@ -182,7 +182,7 @@ def sync_binding_secrets(state: ClusterState) -> Plan | None:
     for identity in stored_identities(observed):
         live = observed.objects.secrets[identity.secret_name(applied.names)]
         if identity not in identities and is_owned(observed, live):
-            reason = f"Namespace {identity.namespace} is no longer listed in spec.access.bindingNamespaces."
+            reason = f"Namespace {identity.namespace} is no longer listed in spec.bindingNamespaces."
             steps.append(Delete.of(live, reason))
     return Plan.if_any(steps)
 

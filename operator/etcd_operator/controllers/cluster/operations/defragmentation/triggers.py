@@ -48,7 +48,7 @@ class Urgency(IntEnum):
     NONE = 0
     UNUSED_SPACE = 1
     NEAR_QUOTA = 2
-    ALMOST_FULL = 3
+    NEARLY_FULL = 3
 
 
 def _urgency(state: ClusterState, report: MemberReport) -> Urgency:
@@ -58,7 +58,7 @@ def _urgency(state: ClusterState, report: MemberReport) -> Urgency:
     quota_bytes = state.applied.spec.options.quota_backend_bytes.bytes
     size, unused = report.db_size, _unused_bytes(report)
     if size > NEAR_QUOTA_FRACTION * quota_bytes and unused >= MIN_GAIN_FRACTION * quota_bytes:
-        return Urgency.ALMOST_FULL if size > FULL_QUOTA_FRACTION * quota_bytes else Urgency.NEAR_QUOTA
+        return Urgency.NEARLY_FULL if size > FULL_QUOTA_FRACTION * quota_bytes else Urgency.NEAR_QUOTA
     limits = spec.defragmentation
     if unused >= limits.min_unused_size.bytes and 100 * unused >= limits.min_unused_percent * size:
         return Urgency.UNUSED_SPACE
@@ -128,7 +128,7 @@ def due_time(state: ClusterState, trigger: Trigger, not_before: datetime | None 
     """Return the earliest time, from now on, to defragment a member. `None` if the maintenance window is invalid."""
     now, window = state.observed.at, state.observed.cluster.spec.defragmentation.window
     earliest = max(now, not_before or now)
-    is_urgent = has_nospace_alarm(state) or cluster_urgency(state) is Urgency.ALMOST_FULL
+    is_urgent = has_nospace_alarm(state) or cluster_urgency(state) is Urgency.NEARLY_FULL
     if window is None or trigger in ("Request", "NoSpaceAlarm") or is_urgent:
         return earliest
     opens_at = opening_time(window, earliest)

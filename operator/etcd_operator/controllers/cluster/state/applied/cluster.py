@@ -443,5 +443,7 @@ def _with_immediate_fields(
         template = claim_template(observed.stateful_set)
         storage = with_volume_settings_of(user_spec.storage, template) if template else wanted_storage(observed)
     members = user_spec.members if bootstrapped else running_spec.members
-    other_updates = {name: getattr(user_spec, name) for name in ("proxy", "access", "bootstrap", "helpers")}
+    other_updates = {
+        name: getattr(user_spec, name) for name in ("proxy", "network", "binding_namespaces", "bootstrap", "helpers")
+    }
     return running_spec.model_copy(update={"tls": tls, "storage": storage, "members": members, **other_updates})

@@ -109,7 +109,7 @@ ENFORCED = (
 )
 BOUND = (
     ENFORCED
-    + given.spec(access={"bindingNamespaces": ["shop", "rival"]})
+    + given.spec(bindingNamespaces=["shop", "rival"])
     + bindings(TENANT)
     + given.observed(key_counts={TENANT.key_prefix: 0, RIVAL.key_prefix: 0})
 )
@@ -175,7 +175,7 @@ def test_binding_gets_no_certificate(change: Change) -> None:
 
 
 @cases(
-    allowed_namespace=given.spec(access={"bindingNamespaces": ["shop"]}),
+    allowed_namespace=given.spec(bindingNamespaces=["shop"]),
     unowned=given.unowned("secrets", TENANT.secret_name(NAMES)),
 )
 def test_binding_secret_is_kept(change: Change) -> None:

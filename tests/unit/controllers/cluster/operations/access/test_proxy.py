@@ -134,7 +134,7 @@ def test_disabled_proxy_is_deleted_after_service_switches() -> None:
 
 
 def test_disabled_network_policies_are_deleted() -> None:
-    observed = with_proxy_config(with_spec(proxied(), access={"networkPolicy": "Disabled"}))
+    observed = with_proxy_config(with_spec(proxied(), network={"policy": {"enabled": False}}))
     assert names(plan_for(observed)) == ["NetworkPolicy a-proxy", "NetworkPolicy a-members", "NetworkPolicy a-etcdctl"]
 
 

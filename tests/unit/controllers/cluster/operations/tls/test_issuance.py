@@ -163,7 +163,7 @@ def test_disabled_proxy_adds_no_external_sans() -> None:
 
 
 def test_member_node_ports_add_node_addresses_without_proxy() -> None:
-    observed = replace(observation(proxy={"enabled": False}, access={"memberExposure": "NodePort"}), nodes=NODES)
+    observed = replace(observation(proxy={"enabled": False}, network={"memberExposure": "NodePort"}), nodes=NODES)
     assert step_summaries(observed) == ["leaf a-server"]
     assert {"192.0.2.1", "192.0.2.2"} <= {*server_leaf(make_state(observed).applied).ip_addresses}
 
@@ -172,7 +172,7 @@ def test_member_node_ports_add_node_addresses_without_proxy() -> None:
     "nodes", [None, tuple(replace(NODES[0], name=f"n{each}") for each in range(MAX_CERTIFICATE_NODES + 1))]
 )
 def test_node_sans_are_kept_while_nodes_are_unknown(nodes: tuple[Node, ...] | None) -> None:
-    known = replace(observation(proxy={"enabled": False}, access={"memberExposure": "NodePort"}), nodes=NODES)
+    known = replace(observation(proxy={"enabled": False}, network={"memberExposure": "NodePort"}), nodes=NODES)
     issued = leaf_secret(DESIRED, server_leaf(make_state(known).applied))
     known = with_object(known, "secrets", issued)
     assert step_summaries(known) == []
@@ -184,7 +184,7 @@ def test_node_sans_are_kept_while_nodes_are_unknown(nodes: tuple[Node, ...] | No
 
 def test_reissued_certificate_uses_status_addresses_while_nodes_are_unknown() -> None:
     fields = {"members": [{"name": "a-0", "external": "https://192.0.2.9:30000"}]}
-    observed = replace(observation(access={"memberExposure": "NodePort"}, status=fields), nodes=None)
+    observed = replace(observation(network={"memberExposure": "NodePort"}, status=fields), nodes=None)
     assert "192.0.2.9" in server_leaf(make_state(without(observed, "secrets", "a-server")).applied).ip_addresses
 
 

@@ -4,15 +4,15 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcd_operator.api.continuous import RecoveryWindow
+from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.core.continuous.windows import Target
 from kubectl_etcd import terminal
-from kubectl_etcd.model.recovery_windows import parse_target, windows_view
+from kubectl_etcd.model.restore_windows import parse_target, windows_view
 
 NOW = datetime(2026, 1, 31, 14, 0, tzinfo=UTC)
 WINDOWS = (
-    RecoveryWindow(cluster_id="e1", start=NOW - timedelta(hours=5), end=NOW - timedelta(minutes=62, seconds=20)),
-    RecoveryWindow(cluster_id="e1", start=NOW - timedelta(minutes=62)),
+    RestoreWindow(cluster_id="e1", start=NOW - timedelta(hours=5), end=NOW - timedelta(minutes=62, seconds=20)),
+    RestoreWindow(cluster_id="e1", start=NOW - timedelta(minutes=62)),
 )
 
 
@@ -41,4 +41,4 @@ def test_short_gap_is_visible_in_the_timeline() -> None:
     _, bar, _, first, gap, second = terminal.render(windows_view("a", WINDOWS, NOW)).splitlines()
     assert bar == f"5h ago {'█' * 47}░{'█' * 12} now"
     assert gap.split()[:4] == ["Gap", "2026-01-31T12:57:40Z", "2026-01-31T12:58:00Z", "20s"]
-    assert (first.split()[0], second.split()[2]) == ("Recoverable", "now")
+    assert (first.split()[0], second.split()[2]) == ("Restorable", "now")

@@ -1,4 +1,4 @@
-"""Parses the target of `restore --to`, and draws the recovery windows."""
+"""Parses the target of `restore --to`, and draws the restore windows."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from rich.console import Group
 from rich.text import Text
 
-from etcd_operator.api.continuous import RecoveryWindow
+from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.continuous.segments import cluster_id_of
 from etcd_operator.core.continuous.windows import Base, Target, find_windows
@@ -18,7 +18,7 @@ TIMELINE_COLUMNS = 60
 _AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)? ago")
 
 #: The windows by the name of their schedule, oldest first.
-Windows = Mapping[str, Sequence[RecoveryWindow]]
+Windows = Mapping[str, Sequence[RestoreWindow]]
 
 
 def parse_target(text: str, now: datetime, flag: str = "--to") -> Target:
@@ -47,7 +47,7 @@ def windows_of(catalog: Catalog) -> Windows:
     bases = [Base.of(manifest) for manifest in catalog.bases]
     return {
         schedule: [
-            RecoveryWindow(cluster_id=cluster_id_of(window.timeline), start=window.start, end=window.end)
+            RestoreWindow(cluster_id=cluster_id_of(window.timeline), start=window.start, end=window.end)
             for window in windows
         ]
         for schedule, recording in catalog.recordings.items()
@@ -55,14 +55,14 @@ def windows_of(catalog: Catalog) -> Windows:
     }
 
 
-def windows_view(schedule: str, windows: Sequence[RecoveryWindow], now: datetime) -> Group:
+def windows_view(schedule: str, windows: Sequence[RestoreWindow], now: datetime) -> Group:
     """Draw the windows from the first one until now, and list them with the gaps between them."""
     rows: list[list[object]] = []
     for window, following in zip(windows, (*windows[1:], None), strict=True):
         end = timestamp(window.end) or "now"
         rows.append(
             [
-                "Recoverable",
+                "Restorable",
                 timestamp(window.start),
                 end,
                 duration((window.end or now) - window.start),
@@ -74,12 +74,12 @@ def windows_view(schedule: str, windows: Sequence[RecoveryWindow], now: datetime
             until = timestamp(gap_end) if following else "now"
             rows.append([Text("Gap", "yellow"), end, until, duration(gap_end - window.end), None])
     timeline = Text.assemble(f"{relative(windows[0].start, now)} ", _bar(windows, now), " now")
-    title = Text(f"Point-in-time recovery with schedule {schedule}:", "bold")
+    title = Text(f"Restore windows of schedule {schedule}:", "bold")
     return Group(title, timeline, table(("PERIOD", "FROM", "TO", "LENGTH", "CLUSTER ID"), rows))
 
 
-def _bar(windows: Sequence[RecoveryWindow], now: datetime) -> Text:
-    """A column is solid only if all its time can be recovered, so that even a short gap is visible."""
+def _bar(windows: Sequence[RestoreWindow], now: datetime) -> Text:
+    """A column is solid only if all its time can be restored, so that even a short gap is visible."""
     start = windows[0].start
     bar = Text()
     for column in range(TIMELINE_COLUMNS):
