@@ -297,7 +297,7 @@ spec:
                   default: false
                 fenceTimeout:
                   description: Maximum time from the phase Copying, which blocks writes to the source, to the phase
-                    Switching. When it expires, the operator aborts the cutover and the source accepts writes again.
+                    Switching. When it expires, the operator cancels the cutover and the source accepts writes again.
                     You can extend it during a cutover.
                   type: string
                   maxLength: 32
@@ -324,7 +324,7 @@ spec:
                   description: |-
                     Phase of the migration.
 
-                    Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing has changed yet. Preparing: the cutover has started, and the source still accepts writes. Copying: the operator blocks writes to the source and saves a snapshot. Restoring: the target is loading the snapshot. Verifying: the source and the target are being compared. Switching: the operator is enabling writes on the target, and the cutover can no longer be canceled. Completed: the target accepts writes, and the source still rejects them. Aborting, Aborted: the source and the target are returning or have returned to their previous state.
+                    Checking, Blocked, ReadyForCutover: the preflight checks run, found blockers, or passed. Nothing has changed yet. Preparing: the cutover has started, and the source still accepts writes. Copying: the operator blocks writes to the source and saves a snapshot. Restoring: the target is loading the snapshot. Verifying: the source and the target are being compared. Switching: the operator is enabling writes on the target, and the cutover can no longer be canceled. Completed: the target accepts writes, and the source still rejects them. Canceling, Canceled: the source and the target are returning or have returned to their previous state.
                   type: string
                   enum:
                     - Checking
@@ -336,8 +336,8 @@ spec:
                     - Verifying
                     - Switching
                     - Completed
-                    - Aborting
-                    - Aborted
+                    - Canceling
+                    - Canceled
                 message:
                   description: Human-readable details of the phase, including any action to take.
                   type: string
@@ -496,8 +496,8 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
-                    abort:
-                      description: Why the cutover was aborted.
+                    cancellation:
+                      description: Why the cutover was canceled.
                       type: object
                       required:
                         - reason
@@ -517,8 +517,8 @@ spec:
                   type: string
                   format: date-time
                   maxLength: 64
-                deadline:
-                  description: Time when the operator aborts the cutover, unless the phase is Switching by then.
+                expiresAt:
+                  description: Time when the operator cancels the cutover, unless the phase is Switching by then.
                   type: string
                   format: date-time
                   maxLength: 64
@@ -637,7 +637,7 @@ spec:
             - fieldPath: .spec.kubeadm
               message: is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding
               rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
-                ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Aborting'']) || has(self.spec.kubeadm)
+                ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Canceling'']) || has(self.spec.kubeadm)
                 == has(oldSelf.spec.kubeadm) && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)'
             - fieldPath: .spec.cutover
               message: 'cannot return to false: the target may already have accepted writes that the source does

@@ -8344,7 +8344,7 @@ spec:
               fenceTimeout:
                 default: 10m
                 description: Maximum time from the phase Copying, which blocks writes to the source, to the phase
-                  Switching. When it expires, the operator aborts the cutover and the source accepts writes again.
+                  Switching. When it expires, the operator cancels the cutover and the source accepts writes again.
                   You can extend it during a cutover.
                 maxLength: 32
                 type: string
@@ -8569,8 +8569,8 @@ spec:
               attempt:
                 description: The record of the current or most recent cutover.
                 properties:
-                  abort:
-                    description: Why the cutover was aborted.
+                  cancellation:
+                    description: Why the cutover was canceled.
                     properties:
                       message:
                         description: Human-readable description, including any action to take.
@@ -8704,14 +8704,14 @@ spec:
                 description: Whether the operator has seen spec.cutover set to false since the object's creation
                   or its last cutover. Only then does setting spec.cutover to true start a cutover.
                 type: boolean
-              deadline:
-                description: Time when the operator aborts the cutover, unless the phase is Switching by then.
-                format: date-time
-                maxLength: 64
-                type: string
               estimatedDowntime:
                 description: Rough estimate of the time during which neither the source nor the target accepts writes.
                 maxLength: 32
+                type: string
+              expiresAt:
+                description: Time when the operator cancels the cutover, unless the phase is Switching by then.
+                format: date-time
+                maxLength: 64
                 type: string
               fencedAt:
                 description: Time when the source stopped accepting writes. It is reported after the snapshot is
@@ -8747,7 +8747,7 @@ spec:
                   the operator blocks writes to the source and saves a snapshot. Restoring: the target is loading
                   the snapshot. Verifying: the source and the target are being compared. Switching: the operator
                   is enabling writes on the target, and the cutover can no longer be canceled. Completed: the target
-                  accepts writes, and the source still rejects them. Aborting, Aborted: the source and the target
+                  accepts writes, and the source still rejects them. Canceling, Canceled: the source and the target
                   are returning or have returned to their previous state.'
                 enum:
                 - Checking
@@ -8759,8 +8759,8 @@ spec:
                 - Verifying
                 - Switching
                 - Completed
-                - Aborting
-                - Aborted
+                - Canceling
+                - Canceled
                 type: string
               restore:
                 description: Name of the EtcdRestore that loads the snapshot into the target.
@@ -8891,7 +8891,7 @@ spec:
         - fieldPath: .spec.kubeadm
           message: is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
-            ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Aborting'']) || has(self.spec.kubeadm)
+            ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Canceling'']) || has(self.spec.kubeadm)
             == has(oldSelf.spec.kubeadm) && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)'
         - fieldPath: .spec.cutover
           message: 'cannot return to false: the target may already have accepted writes that the source does not

@@ -714,7 +714,7 @@ def migrate_start(
         Option(metavar="FILE", help="Administrator kubeconfig of a kubeadm cluster to switch to the new etcd."),
     ] = None,
     fence_timeout: Annotated[
-        str | None, Option(metavar="DURATION", help="Abort a cutover that takes longer than this. Default: 10m.")
+        str | None, Option(metavar="DURATION", help="Cancel a cutover that takes longer than this. Default: 10m.")
     ] = None,
     wait: WaitByDefault = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
@@ -749,7 +749,7 @@ def migrate_start(
 def migrate_status(ctx: Context, migration: Migration, output: Format = None) -> None:
     """Show the state of a migration and what to do next.
 
-    The exit code is 0 if the status could be read, even if the migration is blocked or aborted.
+    The exit code is 0 if the status could be read, even if the migration is blocked or canceled.
     """
     from kubectl_etcd.commands.migrate import show_migration
 
@@ -769,7 +769,7 @@ def migrate_cutover(
     """Stop writes to the source, copy its data, and let the target accept writes.
 
     The command shows the consequences and asks for confirmation. Run it again to follow a cutover that is in progress,
-    or to retry one that was aborted. Ctrl-C does not cancel the cutover.
+    or to retry one that was canceled. Ctrl-C does not cancel the cutover.
     """
     from kubectl_etcd.commands.migrate import cut_over
 

@@ -97,7 +97,7 @@ def test_blocked_migration_is_reported_and_gets_no_cutover(plugin: Plugin, kubec
 
 
 @pytest.mark.usefixtures("migration")
-def test_cutover_needs_confirmation_and_is_retried_after_an_abort(plugin: Plugin, kubectl: Kubectl) -> None:
+def test_cutover_needs_confirmation_and_is_retried_after_a_cancellation(plugin: Plugin, kubectl: Kubectl) -> None:
     assert "Pass --yes" in plugin.try_run("migrate", "cutover", "m").stderr
     assert "cutover: true" in plugin.run("migrate", "cutover", "m", "--dry-run")
     assert get(kubectl, "etcdmigration/m")["metadata"]["generation"] == 1
@@ -105,8 +105,8 @@ def test_cutover_needs_confirmation_and_is_retried_after_an_abort(plugin: Plugin
     command = ("migrate", "cutover", "m", "--yes", "--timeout", "1m")
     with running(plugin, *command) as output:
         assert "about 25s" in read_until(output, "cutover requested")
-        report(kubectl, 2, phase="Aborted", cutoverAllowed=False, attempt=attempt("1", abort="Time is up."))
-        read_until(output, "error: The cutover was aborted. Time is up.")
+        report(kubectl, 2, phase="Canceled", cutoverAllowed=False, attempt=attempt("1", cancellation="Time is up."))
+        read_until(output, "error: The cutover was canceled. Time is up.")
 
     with running(plugin, *command) as output:
         read_until(output, "Waiting for the operator")
@@ -124,14 +124,14 @@ def test_cutover_needs_confirmation_and_is_retried_after_an_abort(plugin: Plugin
 
 
 @pytest.mark.usefixtures("migration")
-def test_cancel_waits_for_the_abort(plugin: Plugin, kubectl: Kubectl) -> None:
+def test_cancel_waits_for_the_cancellation(plugin: Plugin, kubectl: Kubectl) -> None:
     plugin.run("migrate", "cutover", "m", "--yes", "--no-wait")
     report(kubectl, 2, phase="Restoring", cutoverAllowed=False, liftFenceCommand=LIFT_COMMAND)
     with running(plugin, "migrate", "cancel", "m", "--timeout", "1m") as output:
         assert LIFT_COMMAND in read_until(output, "Waiting for the operator")
         assert not get(kubectl, "etcdmigration/m")["spec"]["cutover"]
-        report(kubectl, 3, phase="Aborted", message="The source accepts writes.")
-        assert output.read().endswith("Aborted: The source accepts writes.\n")
+        report(kubectl, 3, phase="Canceled", message="The source accepts writes.")
+        assert output.read().endswith("Canceled: The source accepts writes.\n")
 
 
 def test_only_a_bound_control_plane_is_retired(plugin: Plugin, kubectl: Kubectl) -> None:

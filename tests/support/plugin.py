@@ -81,10 +81,10 @@ def ready_migration_status() -> Manifest:
     }
 
 
-def attempt(id_: str, *, abort: str = "") -> Manifest:
+def attempt(id_: str, *, cancellation: str = "") -> Manifest:
     record: Manifest = {"id": id_, "fenceID": "fe9ce00000000001", "targetUID": "u", "targetClusterID": "c2"}
     record["startedAt"] = "2026-01-01T00:00:00Z"
-    return record | ({"abort": {"reason": "DeadlineExceeded", "message": abort}} if abort else {})
+    return record | ({"cancellation": {"reason": "DeadlineExceeded", "message": cancellation}} if cancellation else {})
 
 
 def migration(spec: Manifest | None = None, **status: Any) -> EtcdMigration:

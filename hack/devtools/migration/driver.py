@@ -103,7 +103,7 @@ class Migration:
 
     def wait_phase(self, *phases: str) -> kube.Manifest:
         """Return the status once it has one of the phases. Raises AssertionError if the migration ends in another."""
-        final_phases = (*phases, "Blocked", "Aborted", "Completed")
+        final_phases = (*phases, "Blocked", "Canceled", "Completed")
         status = self.wait(lambda status: status.get("phase") in final_phases, what=f"phase {' or '.join(phases)}")
         assert status["phase"] in phases, f"The phase is {status['phase']}: {status.get('message')}"
         return status

@@ -41,8 +41,8 @@ MigrationPhase = Literal[
     "Verifying",
     "Switching",
     "Completed",
-    "Aborting",
-    "Aborted",
+    "Canceling",
+    "Canceled",
 ]
 #: The phases of a cutover that can still be canceled.
 CANCELABLE_PHASES = ("Preparing", "Copying", "Restoring", "Verifying")
@@ -126,7 +126,7 @@ class EtcdMigrationSpec(ApiModel):
     """
     fence_timeout: Annotated[Duration, duration_between("30s", "24h", "10m")] = Duration("10m")
     """Maximum time from the phase Copying, which blocks writes to the source, to the phase Switching. When it expires,
-    the operator aborts the cutover and the source accepts writes again. You can extend it during a cutover.
+    the operator cancels the cutover and the source accepts writes again. You can extend it during a cutover.
     """
     snapshot_storage_class_name: Annotated[str, Field(min_length=1, max_length=253)] | None = None
     """StorageClass of the temporary volume for the snapshot. Defaults to that of the target's members. Set it if that
@@ -187,8 +187,8 @@ class Attempt(ApiModel):
     """Revision of the source after writes were blocked. The snapshot has the same revision."""
     lifted_at: Time | None = None
     """Time when the operator confirmed that the alarm that blocked writes to the source is disarmed."""
-    abort: Finding | None = None
-    """Why the cutover was aborted."""
+    cancellation: Finding | None = None
+    """Why the cutover was canceled."""
 
 
 class Verification(ApiModel):
@@ -221,7 +221,7 @@ class EtcdMigrationStatus(ResourceStatus):
     Preparing: the cutover has started, and the source still accepts writes. Copying: the operator blocks writes to the
     source and saves a snapshot. Restoring: the target is loading the snapshot. Verifying: the source and the target are
     being compared. Switching: the operator is enabling writes on the target, and the cutover can no longer be canceled.
-    Completed: the target accepts writes, and the source still rejects them. Aborting, Aborted: the source and the
+    Completed: the target accepts writes, and the source still rejects them. Canceling, Canceled: the source and the
     target are returning or have returned to their previous state.
     """
     message: LongText | None = None
@@ -242,8 +242,8 @@ class EtcdMigrationStatus(ResourceStatus):
     """The record of the current or most recent cutover."""
     fenced_at: Time | None = None
     """Time when the source stopped accepting writes. It is reported after the snapshot is saved."""
-    deadline: Time | None = None
-    """Time when the operator aborts the cutover, unless the phase is Switching by then."""
+    expires_at: Time | None = None
+    """Time when the operator cancels the cutover, unless the phase is Switching by then."""
     opened_at: Time | None = None
     """Time when the operator saw that the target accepts writes."""
     verification: Verification | None = None
@@ -296,14 +296,14 @@ class EtcdMigration(CustomResource):
             f"metadata.name must have at most {MAX_MIGRATION_NAME_LENGTH} characters and no dots: other objects are "
             "named after it",
         ),
-        # While a cutover is being aborted, a corrected address or Secret may be needed to lift the fence.
+        # While a cutover is being canceled, a corrected address or Secret may be needed to lift the fence.
         Rule(
             f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES)} || self.spec.source == oldSelf.spec.source",
             "is immutable during and after a cutover. To cancel a cutover, set spec.cutover to false",
             field_path=".spec.source",
         ),
         Rule(
-            f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES, 'Aborting')}"
+            f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES, 'Canceling')}"
             " || has(self.spec.kubeadm) == has(oldSelf.spec.kubeadm)"
             " && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)",
             "is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding",

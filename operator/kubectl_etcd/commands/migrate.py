@@ -163,7 +163,7 @@ def _prepare_cutover(kubectl: Kubectl, manifest: Manifest, options: ChangeOption
     if migration.metadata.deletion_timestamp:
         raise CommandError(f"EtcdMigration {name} is being deleted. Start another migration when it is gone.")
     migrations.check_not_blocked(migration)
-    if migration.status.phase not in ("ReadyForCutover", "Aborted"):
+    if migration.status.phase not in ("ReadyForCutover", "Canceled"):
         raise CommandError(f"EtcdMigration {name} is {migration.status.phase}. Try again when that phase has ended.")
     cluster = changes.get_active_cluster(kubectl, migration.spec.cluster_ref.name)
     changes.confirm(kubectl, cluster, consequences.of_cutover(migration), options)

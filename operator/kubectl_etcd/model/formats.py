@@ -8,7 +8,7 @@ from rich.text import Text
 
 _UNIT_SECONDS = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60}
 _GOOD_PHASES = ("Ready", "Completed", "Active", "Bound", "ReadyForCutover")
-_BAD_PHASES = ("QuorumLost", "Unavailable", "Unknown", "Blocked", "Failed", "Invalid", "Aborted")
+_BAD_PHASES = ("QuorumLost", "Unavailable", "Unknown", "Blocked", "Failed", "Invalid", "Canceled")
 
 
 def duration(span: timedelta) -> str:

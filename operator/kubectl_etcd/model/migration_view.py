@@ -59,10 +59,10 @@ def _facts(migration: EtcdMigration, now: datetime) -> Iterator[tuple[str, Text 
         if status.opened_at and fenced.status == "True":
             writes = Text.assemble(writes, " when last checked, before the target accepted writes")
         yield "Source writes", writes
-    if status.deadline and status.phase in CANCELABLE_PHASES:
-        yield "Deadline", moment(status.deadline, now)
-    if status.attempt and status.attempt.abort:
-        yield "Last abort", f"{status.attempt.abort.reason}: {status.attempt.abort.message}"
+    if status.expires_at and status.phase in CANCELABLE_PHASES:
+        yield "Expires", moment(status.expires_at, now)
+    if status.attempt and status.attempt.cancellation:
+        yield "Last cancellation", f"{status.attempt.cancellation.reason}: {status.attempt.cancellation.message}"
     if proof := status.verification:
         yield "Verified equal", f"keys: {proof.keys}, leases: {proof.leases}, revision: {proof.revision}"
     if status.opened_at:
@@ -100,7 +100,7 @@ def _kubectl_steps(migration: EtcdMigration) -> Iterator[tuple[str, str]]:
         )
     elif phase == "ReadyForCutover":
         yield "Start the cutover when your clients can tolerate a pause in writes", f"etcd migrate cutover {name}"
-    elif phase == "Aborted":
+    elif phase == "Canceled":
         yield "After you have fixed the cause, try again", f"etcd migrate cutover {name}"
     else:
         yield "Follow the progress", f"get etcdmigration {name} --watch"

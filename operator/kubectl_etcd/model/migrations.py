@@ -94,29 +94,31 @@ def reset_progress(migration: EtcdMigration) -> Progress:
     """Wait until the operator has seen spec.cutover set to false, so that setting it to true starts a cutover."""
     check_not_blocked(migration)
     status = migration.status
-    is_ready = bool(status.cutover_allowed) and status.phase in ("ReadyForCutover", "Aborted")
+    is_ready = bool(status.cutover_allowed) and status.phase in ("ReadyForCutover", "Canceled")
     return Progress("The cutover can start again." if is_ready else _describe(migration), done=is_ready)
 
 
 def cutover_progress(before: EtcdMigration, migration: EtcdMigration) -> Progress:
     """Wait until the cutover has completed.
 
-    `before` is the EtcdMigration from before the request. If `before` already shows an aborted cutover, that abort is
+    `before` is the EtcdMigration from before the request. If `before` already shows a canceled cutover, that is
     not reported as a failure of this request.
     """
     status = migration.status
-    is_previous = before.status.phase == "Aborted" and status.attempt == before.status.attempt
-    if status.phase == "Aborted" and not is_previous:
-        cause = status.attempt.abort.message if status.attempt and status.attempt.abort else status.message
-        raise OperationError(sentences("The cutover was aborted.", cause, "To try again, run this command again."))
-    if not migration.spec.cutover and status.phase not in ("Aborting", *COMMITTED_PHASES):
+    is_previous = before.status.phase == "Canceled" and status.attempt == before.status.attempt
+    if status.phase == "Canceled" and not is_previous:
+        cause = (
+            status.attempt.cancellation.message if status.attempt and status.attempt.cancellation else status.message
+        )
+        raise OperationError(sentences("The cutover was canceled.", cause, "To try again, run this command again."))
+    if not migration.spec.cutover and status.phase not in ("Canceling", *COMMITTED_PHASES):
         raise OperationError(
             "Someone has set spec.cutover back to false. Check whether a GitOps tool manages the field."
         )
     if status.phase == "Blocked":
         advice = "The request remains active. To withdraw it, use kubectl etcd migrate cancel."
         raise OperationError(sentences("The cutover has not started.", status.message, advice))
-    if status.phase == "Aborted":
+    if status.phase == "Canceled":
         return WAITING_FOR_OPERATOR
     return Progress(_describe(migration), done=status.phase == "Completed")
 
@@ -137,7 +139,7 @@ def cancel_progress(migration: EtcdMigration) -> Progress:
         raise OperationError(
             "Someone has set spec.cutover back to true. Check whether a GitOps tool manages the field."
         )
-    return Progress(_describe(migration), done=migration.status.phase not in (*CANCELABLE_PHASES, "Aborting"))
+    return Progress(_describe(migration), done=migration.status.phase not in (*CANCELABLE_PHASES, "Canceling"))
 
 
 def retirement_progress(binding: ApiServerBinding) -> Progress:

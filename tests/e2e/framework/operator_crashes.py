@@ -13,7 +13,7 @@ TAKEOVER_TIMEOUT_SECONDS = 120.0
 def crash_operator_in_each_phase(migration: Migration, local: LocalCluster) -> list[str]:
     """Crash the operator once in each phase of a running cutover, until it is Completed. Return these phases.
 
-    A phase that ends before the signal arrives is not included. Raises AssertionError if the cutover aborts.
+    A phase that ends before the signal arrives is not included. Raises AssertionError if the cutover cancels.
     """
     crashed_in: list[str] = []
     remaining = list(CUTOVER_PHASES)

@@ -167,7 +167,7 @@ def test_preflight_changes_nothing(attempt: Migration, etcd: Etcd, guest: Guest)
     assert (agent_pods(guest), cluster_configuration(guest)) == (agents, configuration)
 
 
-def test_node_failure_before_the_target_opens_aborts(attempt: Migration, etcd: Etcd, guest: Guest) -> None:
+def test_node_failure_before_the_target_opens_cancels(attempt: Migration, etcd: Etcd, guest: Guest) -> None:
     containers = workload_containers(guest)
     old_api_server = guest.wait_for_static_pods("kube-apiserver")[FAILING_NODE]
     attempt.start(*source_arguments(guest.local))
@@ -175,7 +175,7 @@ def test_node_failure_before_the_target_opens_aborts(attempt: Migration, etcd: E
         with ApiLoad(cluster=guest.cluster) as load, attempt.cutover(exit_code=1):
             attempt.wait_phase("Restoring")
             guest.local.stop_node(FAILING_NODE)
-            status = attempt.wait_phase("Aborted")
+            status = attempt.wait_phase("Canceled")
         load.check()
         assert not guest.is_fenced()
     finally:
@@ -186,7 +186,7 @@ def test_node_failure_before_the_target_opens_aborts(attempt: Migration, etcd: E
     wait_until_exposed(etcd)
     assert etcd.call_member("a-0", lambda client, endpoint: client.count(endpoint))[0] == 0
     assert etcd.call_member("a-0", lambda client, endpoint: client.alarms(endpoint)) == ()
-    assert FAILING_NODE in status["attempt"]["abort"]["message"]
+    assert FAILING_NODE in status["attempt"]["cancellation"]["message"]
 
 
 def test_migration_survives_operator_crashes(

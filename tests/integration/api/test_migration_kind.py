@@ -69,7 +69,7 @@ def test_name_must_fit_the_names_of_other_objects(kubectl: Kubectl, name: str) -
     [
         ("Blocked", {"clusterRef": {"name": "b"}}, "spec.clusterRef", "is immutable"),
         ("Copying", OTHER_SOURCE, "spec.source", "is immutable during and after a cutover"),
-        ("Aborting", {"kubeadm": None}, "spec.kubeadm", "is immutable during and after a cutover"),
+        ("Canceling", {"kubeadm": None}, "spec.kubeadm", "is immutable during and after a cutover"),
         ("Switching", {"cutover": False}, "spec.cutover", "cannot return to false"),
     ],
 )
@@ -82,7 +82,7 @@ def test_unsafe_change_is_rejected(kubectl: Kubectl, phase: str, spec: Manifest,
     [
         ("Blocked", {**OTHER_SOURCE, "kubeadm": None}),
         ("Verifying", {"cutover": False, "fenceTimeout": "1h"}),
-        ("Aborting", OTHER_SOURCE),
+        ("Canceling", OTHER_SOURCE),
     ],
 )
 def test_safe_change_is_accepted(kubectl: Kubectl, phase: str, spec: Manifest) -> None:

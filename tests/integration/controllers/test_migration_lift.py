@@ -11,7 +11,7 @@ import pytest
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.migration.execute import MigrationExecutor
 from etcd_operator.controllers.migration.observe import Observer
-from etcd_operator.controllers.migration.plan.abort import plan_aborting
+from etcd_operator.controllers.migration.plan.cancel import plan_canceling
 from etcd_operator.controllers.migration.plan.steps import LiftSource
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import hex_id
@@ -41,11 +41,11 @@ class TerminatingNamespace:
         return []
 
 
-async def aborting_migration(source: ForeignEtcd) -> Manifest:
+async def canceling_migration(source: ForeignEtcd) -> Manifest:
     references = {"tlsRef": {"name": "tls"}, "passwordRef": {"name": "password"}}
     facts = {"version": "3.7.3", "members": 1, "size": "1Mi", "keys": 0, "revision": 1, "leases": 0, "checkedAt": NOW}
     status = {
-        "phase": "Aborting",
+        "phase": "Canceling",
         "source": {**facts, "clusterID": await source.cluster_id(), "authEnabled": True, "endpoints": source.urls},
         "attempt": {"id": "attempt", "fenceID": hex_id(FENCE.member_id), "startedAt": NOW, "copyStartedAt": NOW},
     }
@@ -61,7 +61,7 @@ async def test_fence_is_lifted_with_the_record_only_in_an_allowed_network(tmp_pa
         credentials = {path.name: path.read_bytes() for path in (tmp_path / "client").iterdir()}
         if source.has_password:
             credentials |= {"username": b"root", "password": f"{PASSWORD}\n".encode()}
-        api, raw = TerminatingNamespace(credentials), await aborting_migration(source)
+        api, raw = TerminatingNamespace(credentials), await canceling_migration(source)
 
         default = make_context(api)
         assert not (await Observer(default).observe(raw)).source_reports
@@ -69,8 +69,8 @@ async def test_fence_is_lifted_with_the_record_only_in_an_allowed_network(tmp_pa
         context = make_context(api, settings=Settings(agent_image="i", etcd_networks=(ip_network("127.0.0.0/8"),)))
         async with context.etcd:
             observed = await Observer(context).observe(raw)
-            steps = [step for step in plan_aborting(observed).steps if isinstance(step, LiftSource)]
+            steps = [step for step in plan_canceling(observed).steps if isinstance(step, LiftSource)]
             executor = MigrationExecutor(context=context, raw=raw, failed_writes=FailedWrites(), observed=observed)
             assert await executor.attempt_all(steps) == []
             assert await source.client.alarms(source.endpoint()) == ()
-            assert plan_aborting(await Observer(context).observe(raw)).changes["attempt"].lifted_at
+            assert plan_canceling(await Observer(context).observe(raw)).changes["attempt"].lifted_at

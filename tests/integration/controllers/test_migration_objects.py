@@ -13,7 +13,7 @@ from model.simulator.migration_world import KUBEADM
 
 
 def record_writes() -> tuple[list[Manifest], list[Manifest]]:
-    """Abort one cutover and complete another. Return the created objects, and each version of the EtcdMigration."""
+    """Cancel one cutover and complete another. Return the created objects, and each version of the EtcdMigration."""
     world = migration_in("Preparing", tls=True, kubeadm=KUBEADM)
     objects: dict[Any, Manifest] = {}
     versions: dict[Any, Manifest] = {}
@@ -27,7 +27,7 @@ def record_writes() -> tuple[list[Manifest], list[Manifest]]:
     world.operator.kube.before_write = record
     world.run_to("Verifying")
     world.set_spec(cutover=False)
-    world.assert_aborted()
+    world.assert_canceled()
     world.set_spec(cutover=True)
     world.assert_completed()
     world.close()

@@ -5,7 +5,7 @@ from typing import Any
 from model.scenarios.builders import spec
 from model.simulator.migration_world import MigrationWorld
 
-#: The phases in which a cutover can be aborted.
+#: The phases in which a cutover can be canceled.
 CANCELABLE = ("Preparing", "Copying", "Restoring", "Verifying")
 
 

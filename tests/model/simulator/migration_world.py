@@ -205,13 +205,13 @@ class MigrationWorld(World):
         assert not self.reconcile_migration()
         assert self.operator.kube.reads == 0
 
-    def assert_aborted(self, reason: str | None = None) -> None:
+    def assert_canceled(self, reason: str | None = None) -> None:
         """Run to the end, and assert that the source is writable, and that the target is empty and open."""
-        self.run_until(lambda: self.migration is None or self.status.phase == "Aborted", seconds=2)
+        self.run_until(lambda: self.migration is None or self.status.phase == "Canceled", seconds=2)
         if reason:
             assert self.status.attempt is not None
-            assert self.status.attempt.abort is not None
-            assert self.status.attempt.abort.reason == reason, self.status.message
+            assert self.status.attempt.cancellation is not None
+            assert self.status.attempt.cancellation.reason == reason, self.status.message
         assert not self.source.fences
         self.tick()
         assert not self.pods_named("m-")

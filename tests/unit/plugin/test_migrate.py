@@ -24,8 +24,10 @@ KUBEADM = {"kubeadm": {"kubeconfigRef": {"name": "m-kubeconfig"}}}
 FILE = Path("file")
 
 
-def aborted(id_: str) -> EtcdMigration:
-    return migration(REQUESTED, phase="Aborted", cutoverAllowed=False, attempt=attempt(id_, abort="Time is up."))
+def canceled(id_: str) -> EtcdMigration:
+    return migration(
+        REQUESTED, phase="Canceled", cutoverAllowed=False, attempt=attempt(id_, cancellation="Time is up.")
+    )
 
 
 def commands(subject: EtcdMigration) -> list[str]:
@@ -76,20 +78,20 @@ def test_unusable_key_file_is_rejected(tmp_path: Path, content: str | None, text
         (REQUESTED, {"cutoverAllowed": False}, False),
         (REQUESTED, {"cutoverAllowed": False, "phase": "Copying"}, True),
         (REQUESTED, {"cutoverAllowed": False, "phase": "Completed"}, True),
-        (REQUESTED, {"cutoverAllowed": False, "phase": "Aborted"}, False),
+        (REQUESTED, {"cutoverAllowed": False, "phase": "Canceled"}, False),
     ],
 )
 def test_only_an_accepted_request_counts_as_a_cutover(spec: Manifest, status: Manifest, expected: bool) -> None:
     assert migrations.is_cutover_requested(migration(spec, **status)) == expected
 
 
-def test_retry_ignores_the_previous_abort_and_reports_its_own() -> None:
-    assert migrations.cutover_progress(aborted("1"), aborted("1")) == WAITING_FOR_OPERATOR
-    with pytest.raises(OperationError, match=r"aborted\. Time is up\."):
-        migrations.cutover_progress(aborted("1"), aborted("2"))
+def test_retry_ignores_the_previous_cancellation_and_reports_its_own() -> None:
+    assert migrations.cutover_progress(canceled("1"), canceled("1")) == WAITING_FOR_OPERATOR
+    with pytest.raises(OperationError, match=r"canceled\. Time is up\."):
+        migrations.cutover_progress(canceled("1"), canceled("2"))
 
 
-@pytest.mark.parametrize("phase", ["ReadyForCutover", "Copying", "Switching", "Aborting", "Completed"])
+@pytest.mark.parametrize("phase", ["ReadyForCutover", "Copying", "Switching", "Canceling", "Completed"])
 def test_cutover_ends_only_when_it_is_completed(phase: str) -> None:
     assert migrations.cutover_progress(migration(), migration(REQUESTED, phase=phase)).done == (phase == "Completed")
 
@@ -108,7 +110,7 @@ def test_preflight_waits_for_a_target_that_is_not_ready_yet(reasons: list[str], 
 
 
 def test_cancellation_waits_until_the_source_is_back() -> None:
-    phases = ("Verifying", "Aborting", "Aborted", "Checking")
+    phases = ("Verifying", "Canceling", "Canceled", "Checking")
     assert [migrations.cancel_progress(migration(phase=phase)).done for phase in phases] == [False, False, True, True]
     with pytest.raises(OperationError, match="Do not lift"):
         migrations.cancel_progress(migration(phase="Switching"))
@@ -135,7 +137,7 @@ def test_report_has_the_facts_and_the_findings() -> None:
 
 
 def test_next_steps_follow_the_phase() -> None:
-    assert commands(migration()) == commands(aborted("1")) == ["etcd migrate cutover m"]
+    assert commands(migration()) == commands(canceled("1")) == ["etcd migrate cutover m"]
     copying = migration(REQUESTED, phase="Copying", liftFenceCommand="etcdctl alarm disarm")
     assert commands(copying) == ["etcd migrate cutover m", "etcd migrate cancel m", "etcdctl alarm disarm"]
     assert commands(migration(REQUESTED, phase="Switching")) == ["etcd migrate cutover m"]

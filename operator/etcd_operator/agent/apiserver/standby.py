@@ -32,7 +32,7 @@ from etcd_operator.core.kube.names import GROUP, Manifest
 POLL_SECONDS = 0.2
 #: Listing alarms is a Raft proposal, so the source is polled less often.
 SOURCE_POLL_SECONDS = 1.0
-#: How long the initial checks retry an unreachable endpoint. A single lost packet must not abort the migration.
+#: How long the initial checks retry an unreachable endpoint. A single lost packet must not cancel the migration.
 CHECK_RETRY_SECONDS = 10.0
 #: The kubelet starts a changed static pod only after it has cleaned up the old one. If the cleanup is unfinished, it
 #: checks again only after 10 to 15 seconds (allowPodStart in pkg/kubelet/pod_workers.go), or when the manifest changes.
@@ -162,7 +162,7 @@ class StandbySwitch(Switch):
     def _is_open(self, target: StorageConfig, server: str) -> bool:
         """Return whether the target has this cluster's data and no fence. Raises `EtcdError`.
 
-        The data is checked before and after the alarms. Between two requests, an aborted migration can replace the
+        The data is checked before and after the alarms. Between two requests, a canceled migration can replace the
         fenced copy with an empty cluster that has no fence.
         """
         return (

@@ -81,9 +81,9 @@ async def _raise_fence(source: Cluster, task: CopyTask) -> datetime:
 
 
 async def _require_fenced_target(client: EtcdClient, task: CopyTask) -> None:
-    """Raise `AgentError` unless the target has this fence, which an abort removes.
+    """Raise `AgentError` unless the target has this fence, which a cancellation removes.
 
-    A pod that was deleted with --force can still run after the abort, when nothing would lift its fence.
+    A pod that was deleted with --force can still run after the cancellation, when nothing would lift its fence.
     """
     if task.target is None:
         return

@@ -30,8 +30,8 @@ CUTOVER_POLL_SECONDS = 2.0
 #: The initial poll interval before a cutover. Polling is needed because no watch reports changes to the user's Secrets.
 PREFLIGHT_POLL_SECONDS = 10.0
 STEP_RETRY_SECONDS = 0.5
-#: An abort that has a problem polls less often while its status does not change.
-ABORT_POLL_BACKOFF = Backoff(minimum=CUTOVER_POLL_SECONDS, maximum=10.0, factor=0.25)
+#: A cancellation that has a problem polls less often while its status does not change.
+CANCEL_POLL_BACKOFF = Backoff(minimum=CUTOVER_POLL_SECONDS, maximum=10.0, factor=0.25)
 
 
 @dataclass(kw_only=True, slots=True)
@@ -46,14 +46,14 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
 
     kind = "EtcdMigration"
     memory_type = MigrationMemory
-    final_phases = ("Completed", "Aborted")
+    final_phases = ("Completed", "Canceled")
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._observer = Observer(context)
 
     async def finalize(self, memory: MigrationMemory, raw: Manifest) -> Result:
-        return await self.sync(memory, raw)  # The rules abort or finish a cutover before they remove the finalizer.
+        return await self.sync(memory, raw)  # The rules cancel or finish a cutover before they remove the finalizer.
 
     async def sync_cached(self, memory: MigrationMemory, raw: Manifest) -> Result | None:
         """Skip a migration that has ended and has nothing left to clean up."""
@@ -114,8 +114,8 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         delay = 0.0 if plan.steps else plan.requeue_after
         if status.phase in ACTIVE_PHASES:
             # Clients may be unable to write during these phases, so this reconcile must not wait behind other work.
-            if delay is None and status.phase == "Aborting" and plan.problem:
-                delay = ABORT_POLL_BACKOFF.after(self._clock.monotonic() - memory.status_changed_at)
+            if delay is None and status.phase == "Canceling" and plan.problem:
+                delay = CANCEL_POLL_BACKOFF.after(self._clock.monotonic() - memory.status_changed_at)
             elif delay is None:
                 delay = STEP_RETRY_SECONDS if has_errors else CUTOVER_POLL_SECONDS
             return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)

@@ -13,7 +13,7 @@ from etcd_operator.core.rejections import Write
 from etcd_operator.core.steps import Step
 from etcd_operator.runtime.executor import Executor, Failure
 
-#: An abort reports a step that has been failing for this long.
+#: A cancellation reports a step that has been failing for this long.
 FAILURE_GRACE_SECONDS = 10.0
 
 
@@ -26,7 +26,7 @@ class MigrationExecutor(Executor):
     async def attempt_all(self, steps: Iterable[Step]) -> list[Failure]:
         """Attempt every step in order, even after a failure, and return the failures.
 
-        During an abort, no failed write may prevent the creation of the pod that lets the source accept writes again.
+        During a cancellation, no failed write may prevent the creation of the pod that lifts the source's fence.
         """
         return [failure for step in steps if (failure := await self.attempt(step))]
 
@@ -42,7 +42,7 @@ class MigrationExecutor(Executor):
     def grace_seconds(self, error: Exception) -> float | None:
         if isinstance(error, Forbidden | Invalid):
             return 0.0
-        return FAILURE_GRACE_SECONDS if self.observed.status.phase == "Aborting" else None
+        return FAILURE_GRACE_SECONDS if self.observed.status.phase == "Canceling" else None
 
     def identify(self, rule: str, step: Step) -> Write:
         write = super().identify(rule, step)

@@ -78,9 +78,9 @@ TARGET_TIMEOUT_SECONDS = 1.5
 
 @dataclass(frozen=True, slots=True)
 class _ReadErrors:
-    """Collects failed reads during a cutover or its abort, and raises them in other phases.
+    """Collects failed reads during a cutover or its cancellation, and raises them in other phases.
 
-    An unreadable object must not keep the operator from aborting and disarming the source's fence.
+    An unreadable object must not keep the operator from canceling and disarming the source's fence.
     """
 
     phase: str | None
@@ -91,7 +91,7 @@ class _ReadErrors:
         try:
             yield
         except (KubeError, ValidationError) as error:
-            if self.phase not in (*CANCELABLE_PHASES, "Aborting"):
+            if self.phase not in (*CANCELABLE_PHASES, "Canceling"):
                 raise
             cause = error.message if isinstance(error, KubeError) else "It has a value that the operator cannot parse"
             self.by_object[f"{kind} {name}"] = cause
@@ -121,7 +121,7 @@ class Observer:
             self._with_own_objects(observed, errors), self._read_secrets(migration, errors)
         )
         observed = replace(observed, secrets=secrets, pod_progress=await self._read_progress(observed))
-        if migration.status.phase == "Aborting" and may_be_fenced(migration.status):
+        if migration.status.phase == "Canceling" and may_be_fenced(migration.status):
             observed = await self._with_source(observed)
         # The EtcdCluster is read after the EtcdRestore. If the EtcdRestore is gone, the EtcdCluster is then recent
         # enough to show whether the restore request was withdrawn.
@@ -149,8 +149,8 @@ class Observer:
             observed = replace(observed, target_pods=tuple(map(Pod, pods)))
         if phase in CHECK_PHASES:
             observed = replace(observed, target_users=await self._find_target_users(migration, cluster))
-        is_finished = phase in ("Completed", "Aborted") or (phase == "Switching" and migration.status.opened_at)
-        count_keys = phase in CHECK_PHASES or (phase == "Aborting" and observed.copy_cluster_id is None)
+        is_finished = phase in ("Completed", "Canceled") or (phase == "Switching" and migration.status.opened_at)
+        count_keys = phase in CHECK_PHASES or (phase == "Canceling" and observed.copy_cluster_id is None)
         return observed if is_finished else await self._with_target(observed, count_keys=count_keys)
 
     async def _with_own_objects(self, observed: Observation, errors: _ReadErrors) -> Observation:
@@ -170,7 +170,7 @@ class Observer:
 
         name = attempt_name(migration, attempt) if attempt else None
         record, secret = await asyncio.gather(
-            self._read_record(observed, errors), get(SECRETS, name if migration.status.phase == "Aborting" else None)
+            self._read_record(observed, errors), get(SECRETS, name if migration.status.phase == "Canceling" else None)
         )
         pods, claim, restore, binding, policy = await asyncio.gather(
             self._list_pods(migration),

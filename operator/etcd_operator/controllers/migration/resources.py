@@ -99,7 +99,7 @@ def source_connection(migration: EtcdMigration, endpoints: tuple[str, ...]) -> C
 
 
 def lift_connection(migration: EtcdMigration, source: SourceStatus) -> Connection:
-    """Return the connection for lifting the fence. The user may have corrected the endpoints during the abort."""
+    """Return the connection for lifting the fence. The user may have corrected the endpoints in the phase Canceling."""
     return source_connection(migration, (*source.endpoints, *migration.spec.source.endpoints))
 
 
@@ -160,7 +160,7 @@ class Builder:
         )
         spec = {
             "restartPolicy": "OnFailure" if isinstance(task, LeasesTask) else "Never",
-            # Short, because an abort cannot finish until the copy pod has stopped.
+            # Short, because a cancellation cannot finish until the copy pod has stopped.
             "terminationGracePeriodSeconds": 1,
             "securityContext": restricted_pod(AGENT_USER),
             "volumes": volumes,
@@ -188,7 +188,7 @@ class Builder:
         return [mount for (mount,), _ in files], [volume for _, (volume,) in files]
 
     def secret(self, attempt: Attempt, credentials: Mapping[str, bytes]) -> Manifest:
-        """Build the Secret that replaces a deleted Secret of `spec.source` during an abort."""
+        """Build the Secret that replaces a deleted Secret of `spec.source` during a cancellation."""
         metadata = self._metadata(attempt_name(self.migration, attempt), "Secret")
         return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encode_secret_data(credentials)}
 

@@ -67,9 +67,9 @@ class Observation:
     operator_namespace: str = ""
     #: The progress of the pod for which the current phase waits, if any.
     pod_progress: TaskProgress | None = None
-    #: The Secret that replaces a deleted Secret of `spec.source`. Read only during an abort.
+    #: The Secret that replaces a deleted Secret of `spec.source`. Read only during a cancellation.
     replacement_secret: KubeObject | None = field(default=None, repr=False)
-    #: Read only during an abort. No pod can start in a namespace that is being deleted.
+    #: Read only during a cancellation. No pod can start in a namespace that is being deleted.
     is_namespace_terminating: bool = False
     #: The answers of the source's members. The operator queries them only while the namespace is being deleted.
     source_reports: tuple[TargetReport, ...] = ()
@@ -90,9 +90,9 @@ class Observation:
     #: The bindings and other migrations that use the target, as "KIND NAME". Read only before the phase Copying.
     target_users: tuple[str, ...] = ()
     #: Why an object could not be read, by "KIND NAME". The other fields show that object as missing. This is set only
-    #: while a cutover can be aborted or is being aborted. In other phases, a failed read fails the reconcile.
+    #: while a cutover can be canceled or is being canceled. In other phases, a failed read fails the reconcile.
     unreadable: Mapping[str, str] = field(default_factory=dict)
-    #: Why the API server rejected a step of this reconcile, or why a step of an abort keeps failing, or "".
+    #: Why the API server rejected a step of this reconcile, or why a step of a cancellation keeps failing, or "".
     rejection: str = ""
 
     @property
@@ -257,8 +257,12 @@ def may_be_fenced(status: EtcdMigrationStatus) -> bool:
 
 
 def has_other_alarm(attempt: Attempt | None) -> bool:
-    """Return whether the attempt was aborted because the source has an alarm other than its fence."""
-    return attempt is not None and attempt.abort is not None and attempt.abort.reason == CheckReason.SOURCE_ALARM
+    """Return whether the attempt was canceled because the source has an alarm other than its fence."""
+    return (
+        attempt is not None
+        and attempt.cancellation is not None
+        and attempt.cancellation.reason == CheckReason.SOURCE_ALARM
+    )
 
 
 def deadline_of(migration: EtcdMigration, attempt: Attempt | None) -> datetime | None:

@@ -28,7 +28,7 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     description = _describe_phase(observed, status, plan)
     progress = (observed.pod_progress or observed.pod_setup) if status.phase == observed.status.phase else None
     message = sentences(*description, str(progress or ""), plan.waiting, plan.problem.message if plan.problem else "")
-    is_lifting = status.phase == "Aborting" and may_be_fenced(status) and not status.opened_at
+    is_lifting = status.phase == "Canceling" and may_be_fenced(status) and not status.opened_at
     # The command clears every alarm, which can include the fence of another migration.
     can_lift_by_hand = status.phase in _FENCED_PHASES or (is_lifting and not has_other_alarm(attempt))
     states = (
@@ -40,9 +40,9 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     derived = {
         "observed_generation": migration.metadata.generation,
         "message": message,
-        "deadline": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
+        "expires_at": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
         "lift_fence_command": lift_command(observed, status.source) if can_lift_by_hand and status.source else None,
-        "binding": observed.binding.metadata.name if observed.binding and status.phase != "Aborted" else None,
+        "binding": observed.binding.metadata.name if observed.binding and status.phase != "Canceled" else None,
         "restore": attempt_name(migration, attempt) if attempt and observed.restore else None,
         "conditions": conditions(states, status.conditions, generation=migration.metadata.generation, at=observed.at),
     }
@@ -84,8 +84,8 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
             yield f"{target} has the data and accepts writes."
             yield "The operator leaves the fence on the source, which still serves stale reads."
             yield _describe_next_action(observed)
-        case "Aborting" | "Aborted":
-            yield from _describe_abort(observed, status)
+        case "Canceling" | "Canceled":
+            yield from _describe_cancellation(observed, status)
 
 
 def _describe_next_action(observed: Observation) -> str:
@@ -95,27 +95,27 @@ def _describe_next_action(observed: Observation) -> str:
     return f"To stop a stacked etcd, set spec.stackedEtcd to Retire in ApiServerBinding {name}."
 
 
-def _describe_abort(observed: Observation, status: EtcdMigrationStatus) -> Iterator[str]:
+def _describe_cancellation(observed: Observation, status: EtcdMigrationStatus) -> Iterator[str]:
     attempt = status.attempt
     assert attempt is not None
-    yield "The cutover was aborted." if status.phase == "Aborted" else "Aborting the cutover."
-    yield attempt.abort.message if attempt.abort else ""
+    yield "The cutover was canceled." if status.phase == "Canceled" else "Canceling the cutover."
+    yield attempt.cancellation.message if attempt.cancellation else ""
     if status.opened_at:
         return
     if not may_be_fenced(status):
         yield "The source's fence is lifted." if attempt.lifted_at else "The source was not fenced."
-    if status.phase == "Aborted" and observed.cluster is None and attempt.copy_started_at is not None:
+    if status.phase == "Canceled" and observed.cluster is None and attempt.copy_started_at is not None:
         yield "Retained volumes of the target may have a fenced copy. Delete them before you recreate the target."
-    if status.phase == "Aborted":
+    if status.phase == "Canceled":
         yield f"To try again, set spec.cutover to {'true' if status.cutover_allowed else 'false and then to true'}."
 
 
 def _lasting_problem(status: EtcdMigrationStatus) -> Problem | None:
     """Return the problem that follows from the status alone."""
-    cause = status.attempt.abort if status.attempt else None
+    cause = status.attempt.cancellation if status.attempt else None
     if status.phase == "Blocked":
         return Problem(reason=status.blockers[0].reason, message=status.blockers[0].message)
-    if status.phase in ("Aborting", "Aborted") and cause and cause.reason != MigrationReason.CANCELED:
+    if status.phase in ("Canceling", "Canceled") and cause and cause.reason != MigrationReason.CANCELED:
         return Problem(reason=cause.reason, message=cause.message)
     if status.phase in COMMITTED_PHASES and status.verification is None:
         message = (

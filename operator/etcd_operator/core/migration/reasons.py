@@ -8,7 +8,7 @@ from enum import StrEnum
 
 
 class MigrationReason(StrEnum):
-    """Why a migration is blocked, has a warning, was aborted, or needs attention."""
+    """Why a migration is blocked, has a warning, was canceled, or needs attention."""
 
     AS_EXPECTED = "AsExpected"
 
@@ -31,7 +31,7 @@ class MigrationReason(StrEnum):
     QUOTA_NEARLY_FULL = "QuotaNearlyFull"
     FENCE_TIMEOUT_TOO_SHORT = "FenceTimeoutTooShort"
 
-    # Causes of an abort. A blocker that appears in the phase Preparing also causes an abort.
+    # Causes of a cancellation. A blocker that appears in the phase Preparing is one too.
     CANCELED = "Canceled"
     DEADLINE_EXCEEDED = "DeadlineExceeded"
     SOURCE_REPLACED = "SourceReplaced"

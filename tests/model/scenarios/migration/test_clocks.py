@@ -10,14 +10,14 @@ OFFSETS = [timedelta(minutes=1), timedelta(days=-3), timedelta(days=3), timedelt
 
 
 @pytest.mark.parametrize("offset", OFFSETS, ids=str)
-def test_abort_lifts_the_fence_despite_a_wrong_operator_clock(offset: timedelta) -> None:
+def test_cancellation_lifts_the_fence_despite_a_wrong_operator_clock(offset: timedelta) -> None:
     world = migration_in("Restoring")
     world.operator.clock_offset = offset
     world.pods.failures["migration-lift"] = 1
     world.set_spec(cutover=False)
-    world.run_until(lambda: world.status.phase == "Aborted", steps=30)
+    world.run_until(lambda: world.status.phase == "Canceled", steps=30)
     assert world.pods.started.count("migration-lift") == 2
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 @pytest.mark.sampled(every=2)
@@ -35,4 +35,4 @@ def test_operator_clock_that_jumps_back_does_not_keep_an_old_proof_valid() -> No
     world.operator.clock_offset = timedelta(days=-3)
     world.stop_operator(40)
     world.source.fences.clear()
-    world.assert_aborted("FenceLifted")
+    world.assert_canceled("FenceLifted")

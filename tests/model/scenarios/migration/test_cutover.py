@@ -58,12 +58,12 @@ def test_restore_pod_that_cannot_start_causes_no_downtime() -> None:
     world = checked_migration(members=3)
     world.kubernetes.nodes.unschedulable.add("a-1-restore")
     world.set_spec(cutover=True)
-    world.run_until(lambda: world.status.phase == "Aborting", seconds=20)
-    world.assert_aborted("DeadlineExceeded")
+    world.run_until(lambda: world.status.phase == "Canceling", seconds=20)
+    world.assert_canceled("DeadlineExceeded")
     assert "migration-copy" not in world.pods.started
 
 
-def test_copy_that_is_loaded_before_the_migration_notices_is_rolled_back_by_an_abort() -> None:
+def test_copy_that_is_loaded_before_the_migration_notices_is_rolled_back_by_a_cancellation() -> None:
     world = migration_in("Copying")
     world.reconcile_migration()
     for _ in range(30):
@@ -71,7 +71,7 @@ def test_copy_that_is_loaded_before_the_migration_notices_is_rolled_back_by_an_a
     assert world.cluster is not None
     assert (world.status.phase, world.cluster["status"]["restore"]["phase"]) == ("Copying", "Completed")
     world.set_spec(cutover=False)
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 def test_deleting_a_completed_migration_keeps_the_fence_the_data_and_the_binding() -> None:
@@ -118,16 +118,16 @@ def test_interruption_while_the_operator_is_down_after_any_write(action: str) ->
 def _interrupt(world: MigrationWorld, action: str) -> None:
     is_committed = world.status.phase == "Switching"
     world.stop_operator(700 if action == "exceed the deadline" else 40)
-    is_aborted = not is_committed
+    is_canceled = not is_committed
     if action == "lift by hand":
-        is_aborted = bool(world.source.fences)
+        is_canceled = bool(world.source.fences)
         world.source.fences.clear()
     elif action == "delete":
         world.delete("EtcdMigration", "m")
     elif action == "cancel" and not is_committed:
         world.set_spec(cutover=False)
-    if is_aborted:
-        world.assert_aborted()
+    if is_canceled:
+        world.assert_canceled()
     else:
         world.run_until(lambda: world.migration is None or world.status.phase == "Completed")
         assert world.open_copies()
@@ -148,7 +148,7 @@ def test_cancel_that_arrives_with_the_commit_wins() -> None:
     world.operator.kube.before_write = lambda: world.store.patch("EtcdMigration", "m", {"spec": {"cutover": False}})
     assert world.reconcile_migration() == ["apply status"]
     assert world.status.phase == "Verifying"
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 @pytest.mark.parametrize("phase", ["Preparing", "Verifying"])
@@ -197,13 +197,13 @@ def test_source_stays_fenced_if_the_target_is_deleted_after_the_commit() -> None
     assert world.source.fences
 
 
-def test_cutover_aborts_before_it_opens_a_target_whose_deletion_waits() -> None:
+def test_cutover_cancels_before_it_opens_a_target_whose_deletion_waits() -> None:
     world = migration_in("Switching")
     bind(world, "api", "/registry", arguments=["--etcd-servers=https://a.ns.svc:2379"])
     world.step_target()
     world.delete("EtcdCluster", "a")
     assert world.cluster is not None
-    world.run_until(lambda: world.status.phase == "Aborted", seconds=2)
+    world.run_until(lambda: world.status.phase == "Canceled", seconds=2)
     assert not world.source.fences
 
 

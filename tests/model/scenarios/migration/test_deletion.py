@@ -59,7 +59,7 @@ def test_fence_is_lifted_after_the_secret_was_deleted() -> None:
     world.delete("Secret", "old")
     world.operator.restart()
     world.set_spec(cutover=False)
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
     assert "disarm source" not in world.migration_writes
 
 
@@ -80,7 +80,7 @@ def test_source_is_not_fenced_without_a_record() -> None:
     world = checked_migration()
     world.operator.kube.denied["apply Secret"] = Forbidden(status=403, reason="Forbidden", message="exceeded quota")
     world.set_spec(cutover=True)
-    world.assert_aborted("RequestRejected")
+    world.assert_canceled("RequestRejected")
     assert "migration-copy" not in world.pods.started
 
 

@@ -75,7 +75,7 @@ def test_blocker_is_reported_and_prevents_the_cutover(name: str) -> None:
     world.run_until(lambda: reason in {blocker.reason for blocker in world.status.blockers}, steps=8)
     assert (world.status.phase, world.condition("PreflightPassed")[0]) == ("Blocked", "False")
     world.set_spec(cutover=True)
-    world.run_until(lambda: world.status.phase == "Aborted", seconds=100, steps=12)
+    world.run_until(lambda: world.status.phase == "Canceled", seconds=100, steps=12)
     assert "raise_alarm" not in world.migration_writes
     assert "migration-copy" not in world.pods.started
 
@@ -168,11 +168,11 @@ def test_request_that_the_operator_sees_much_later_does_not_run(is_retry: bool) 
     world = migration_in("Preparing") if is_retry else checked_migration()
     if is_retry:
         world.set_spec(cutover=False)
-        world.run_to("Aborted")
+        world.run_to("Canceled")
     world.set_spec(cutover=True)
     world.stop_operator(3 * 3600)
-    world.run_to("Aborting")
-    world.assert_aborted("DeadlineExceeded")
+    world.run_to("Canceling")
+    world.assert_canceled("DeadlineExceeded")
     assert "migration-copy" not in world.pods.started
 
 
@@ -180,12 +180,12 @@ def test_request_does_not_run_on_a_target_that_is_applied_again() -> None:
     world = checked_migration()
     world.delete("EtcdCluster", "a")
     world.set_spec(cutover=True)
-    world.assert_aborted("TargetNotFound")
+    world.assert_canceled("TargetNotFound")
     world.run_until(lambda: world.cluster is None)
     world.apply(spec(1))
     for _ in range(15):
         world.step()
-    assert (world.status.phase, world.source.fences) == ("Aborted", set())
+    assert (world.status.phase, world.source.fences) == ("Canceled", set())
 
 
 @pytest.mark.parametrize("phase", ["ReadyForCutover", "Preparing", "Copying"])
@@ -219,11 +219,11 @@ def test_restored_status_does_not_lift_the_fence_of_a_cutover_that_went_on() -> 
 def test_other_etcd_at_the_same_address_is_not_fenced() -> None:
     world = migration_in("Preparing")
     world.source.cluster_id = "51"
-    world.assert_aborted("SourceReplaced")
+    world.assert_canceled("SourceReplaced")
     assert "migration-copy" not in world.pods.started
 
 
-def test_key_that_is_written_just_before_the_fence_aborts_the_cutover() -> None:
+def test_key_that_is_written_just_before_the_fence_cancels_the_cutover() -> None:
     world = migration_in("Preparing")
 
     def write_before_the_fence() -> None:
@@ -231,7 +231,7 @@ def test_key_that_is_written_just_before_the_fence_aborts_the_cutover() -> None:
             _write_to_target(world)
 
     world.operator.kube.before_write = write_before_the_fence
-    world.run_to("Aborted")
+    world.run_to("Canceled")
     assert world.condition("Degraded") == ("True", "TargetInUse")
     assert not world.etcd.processes["a-0"].data.applied.alarms
     assert "migration-copy" not in world.pods.started
@@ -244,4 +244,4 @@ def test_binding_follows_the_spec_and_is_deleted_with_the_migration() -> None:
     world.run_to("ReadyForCutover")
     assert [binding["spec"]["prefix"] for binding in world.store.all("ApiServerBinding")] == ["/other"]
     world.delete("EtcdMigration", "m")
-    world.assert_aborted()
+    world.assert_canceled()

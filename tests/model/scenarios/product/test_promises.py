@@ -184,7 +184,7 @@ def test_tenant_leaves_one_object_outside_its_namespace(world: Simulation) -> No
 
 
 @pytest.mark.parametrize("phase", ["Copying", "Switching"])
-def test_deleting_the_target_aborts_a_cutover_although_the_deletion_waits(world: Simulation, phase: str) -> None:
+def test_deleting_the_target_cancels_a_cutover_although_the_deletion_waits(world: Simulation, phase: str) -> None:
     fenced_migration(world)
     check_status = world.queue.on_reconciled
 
@@ -212,7 +212,7 @@ def test_retain_keeps_the_claims_although_the_operator_never_saw_it(world: Simul
     assert world.is_ready(CLUSTER, "a")
 
 
-def test_aborted_migration_lifts_its_fence_although_the_operator_clock_is_ahead(world: Simulation) -> None:
+def test_canceled_migration_lifts_its_fence_although_the_operator_clock_is_ahead(world: Simulation) -> None:
     world.faults.set_operator_clock(timedelta(minutes=1))
     fenced_migration(world)
     world.user.edit("EtcdMigration", MIGRATION, cutover=False)

@@ -83,7 +83,7 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",
     "a cluster from a backup": lambda scene: scene.status.get("restore", {}).get("id") == "bootstrap",
     "a completed migration": lambda scene: scene.names("EtcdMigration", "Completed"),
-    "an aborted migration": lambda scene: scene.names("EtcdMigration", "Aborted"),
+    "a canceled migration": lambda scene: scene.names("EtcdMigration", "Canceled"),
 }
 
 

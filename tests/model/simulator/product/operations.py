@@ -498,7 +498,7 @@ OPERATIONS: dict[str, Operation] = {
         prepare=_create_migration,
         start=_set_cutover(wanted=True),
         revert=_set_cutover(wanted=False),
-        is_active=lambda scene: scene.names("EtcdMigration", *CANCELABLE_PHASES, "Switching", "Aborting"),
+        is_active=lambda scene: scene.names("EtcdMigration", *CANCELABLE_PHASES, "Switching", "Canceling"),
     ),
     "deletion": Operation(
         prepare=_have_backup,

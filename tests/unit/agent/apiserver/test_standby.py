@@ -326,7 +326,7 @@ def test_revert_to_the_fenced_etcd_is_refused(node: Node) -> None:
     assert node.flags == NEW_FLAGS
 
 
-def test_aborted_migration_does_not_prevent_a_later_revert(node: Node) -> None:
+def test_canceled_migration_does_not_prevent_a_later_revert(node: Node) -> None:
     assert_waits(node, Clusters())
     node.kill_at = None
     switch(node)

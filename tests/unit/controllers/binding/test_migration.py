@@ -166,7 +166,7 @@ class Migration:
         self.set_target(fenced=False)
         self.tenant.is_open = True
 
-    def abort(self) -> None:
+    def cancel(self) -> None:
         self.set_target(fenced=False, restore="RolledBack")
         self.tenant.is_fenced = False
 
@@ -271,13 +271,13 @@ def test_agents_get_the_confined_certificate_of_the_binding(migration: Migration
     assert secret_data(migration.tenant.named("Secret", agent_name("n1"), KUBE_SYSTEM))["tls.key"] == b"confined"
 
 
-def run_to_the_end(migration: Migration, *, is_aborted: bool) -> None:
+def run_to_the_end(migration: Migration, *, is_canceled: bool) -> None:
     migration.bind(migration=STANDBY)
     assert migration.verdict == READY
     migration.fence()
     migration.run(1)
-    if is_aborted:
-        migration.abort()
+    if is_canceled:
+        migration.cancel()
         migration.delete()
         assert not migration.tenant.agents()
         assert not migration.tenant.restarts
@@ -293,20 +293,20 @@ def run_to_the_end(migration: Migration, *, is_aborted: bool) -> None:
     assert not migration.binding.metadata.get("finalizers")
 
 
-@pytest.mark.parametrize("is_aborted", [False, True], ids=["completed", "aborted"])
-def test_migration_restarts_each_api_server_once_or_not_at_all(migration: Migration, is_aborted: bool) -> None:
-    run_to_the_end(migration, is_aborted=is_aborted)
+@pytest.mark.parametrize("is_canceled", [False, True], ids=["completed", "canceled"])
+def test_migration_restarts_each_api_server_once_or_not_at_all(migration: Migration, is_canceled: bool) -> None:
+    run_to_the_end(migration, is_canceled=is_canceled)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
-@pytest.mark.parametrize("is_aborted", [False, True], ids=["completed", "aborted"])
+@pytest.mark.parametrize("is_canceled", [False, True], ids=["completed", "canceled"])
 def test_migration_finishes_after_crash_at_any_write(
-    monkeypatch: pytest.MonkeyPatch, is_aborted: bool, after: bool
+    monkeypatch: pytest.MonkeyPatch, is_canceled: bool, after: bool
 ) -> None:
     for write_index in itertools.count():
         migration = Migration(monkeypatch, CrashPoint(at=write_index, after=after))
-        run_to_the_end(migration, is_aborted=is_aborted)
+        run_to_the_end(migration, is_canceled=is_canceled)
         if migration.crash_point.writes <= write_index:
             break
     assert write_index > 4 * len(NODES)
@@ -477,7 +477,7 @@ def test_return_to_check_deletes_the_agents_after_the_rollback(standby: Migratio
     standby.fence()
     standby.bind(migration=CHECK)
     assert len(standby.tenant.agents()) == 3
-    standby.abort()
+    standby.cancel()
     standby.run()
     assert (standby.tenant.agents(), standby.scenario.secrets(), standby.verdict) == ({}, [], READY)
     assert not standby.binding.metadata.get("finalizers")

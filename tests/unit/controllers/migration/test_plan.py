@@ -15,7 +15,7 @@ from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, ROLLBACK_FAILE
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
-from etcd_operator.controllers.migration.plan.abort import NAMESPACE_DELETION_TIMEOUT, leaves_fence_to_user
+from etcd_operator.controllers.migration.plan.cancel import NAMESPACE_DELETION_TIMEOUT, leaves_fence_to_user
 from etcd_operator.controllers.migration.plan.helpers import delete_binding, standby_instructions
 from etcd_operator.controllers.migration.plan.record import (
     MAX_CREDENTIALS_BYTES,
@@ -213,8 +213,8 @@ def outcome(observed: Observation) -> list[str]:
     plan = plan_migration(observed)
     attempt, phase = plan.changes.get("attempt"), plan.changes.get("phase")
     summary = [phase] if phase else []
-    if attempt and attempt.abort:
-        summary.append(attempt.abort.reason)
+    if attempt and attempt.cancellation:
+        summary.append(attempt.cancellation.reason)
     if attempt and attempt.lifted_at:
         summary.append("lifted")
     if plan.changes.get("opened_at"):
@@ -222,8 +222,8 @@ def outcome(observed: Observation) -> list[str]:
     return [*summary, *(step.action() for step in plan.steps)]
 
 
-def aborts(reason: str) -> list[str]:
-    return ["Aborting", reason]
+def cancels(reason: str) -> list[str]:
+    return ["Canceling", reason]
 
 
 def check_report(blockers: tuple[Manifest, ...] = (), **changes: Any) -> Manifest:
@@ -248,10 +248,10 @@ def checked(phase: str, spec: Manifest, *, report: Manifest | None = CHECKED, **
     [
         ({"status": {}}, ["Blocked"]),
         ({"metadata": {"generation": 1}}, ["Blocked"]),
-        ({"metadata": SET_EARLIER}, aborts("DeadlineExceeded")),
-        ({"status": {"phase": "Aborted"}}, [PATCH_FINALIZER]),
+        ({"metadata": SET_EARLIER}, cancels("DeadlineExceeded")),
+        ({"status": {"phase": "Canceled"}}, [PATCH_FINALIZER]),
         (
-            {"status": {"phase": "Aborted", "cutoverAllowed": True}, "spec": {"cutover": False}},
+            {"status": {"phase": "Canceled", "cutoverAllowed": True}, "spec": {"cutover": False}},
             ["Checking", PATCH_FINALIZER],
         ),
     ],
@@ -289,45 +289,45 @@ def test_readiness_for_cutover_needs_every_check(changes: Changes, expected: str
     [
         ({"metadata": {"finalizers": []}}, [PATCH_FINALIZER]),
         ({"metadata": {"annotations": {INHERITED_SETTINGS: "outdated"}}}, ["patch EtcdMigration m"]),
-        ({"attempt": {"startedAt": EARLIER}}, aborts("DeadlineExceeded")),
-        ({"image": ""}, aborts("ImageUnknown")),
-        ({"secrets": {}}, aborts("InvalidCredentials")),
-        ({"secrets": secrets("tls.crt")}, aborts("InvalidCredentials")),
-        ({"rejection": "Forbidden"}, aborts("RequestRejected")),
-        ({"name_conflicts": ("EtcdRestore m-one",)}, aborts("NameConflict")),
+        ({"attempt": {"startedAt": EARLIER}}, cancels("DeadlineExceeded")),
+        ({"image": ""}, cancels("ImageUnknown")),
+        ({"secrets": {}}, cancels("InvalidCredentials")),
+        ({"secrets": secrets("tls.crt")}, cancels("InvalidCredentials")),
+        ({"rejection": "Forbidden"}, cancels("RequestRejected")),
+        ({"name_conflicts": ("EtcdRestore m-one",)}, cancels("NameConflict")),
         ({"claim": None}, ["create PersistentVolumeClaim m-one"]),
         ({"record": None}, [WRITE_RECORD]),
         # The source.
         ({"report": None}, []),
-        ({"report": agent_error("Killed.")}, aborts("CheckFailed")),
-        ({"report": agent_result({"warnings": []})}, aborts("CheckFailed")),
-        ({"report": check_report(({"reason": "SourceAlarm", "message": "NOSPACE"},))}, aborts("SourceAlarm")),
-        ({"report": check_report(cluster_id=OTHER_ID)}, aborts("SourceReplaced")),
-        ({"report": check_report(version="3.99.0")}, aborts("TargetUnsuitable")),
+        ({"report": agent_error("Killed.")}, cancels("CheckFailed")),
+        ({"report": agent_result({"warnings": []})}, cancels("CheckFailed")),
+        ({"report": check_report(({"reason": "SourceAlarm", "message": "NOSPACE"},))}, cancels("SourceAlarm")),
+        ({"report": check_report(cluster_id=OTHER_ID)}, cancels("SourceReplaced")),
+        ({"report": check_report(version="3.99.0")}, cancels("TargetUnsuitable")),
         (
             {"report": check_report(auth_enabled=True), "cluster": {"spec": {"tls": TLS_OFF}}},
-            aborts("TargetUnsuitable"),
+            cancels("TargetUnsuitable"),
         ),
         # The target.
-        ({"cluster": None}, aborts("TargetNotFound")),
-        ({"target_users": ("ApiServerBinding b",)}, aborts("TargetInUse")),
-        ({"target": replace(EMPTY, keys=1)}, aborts("TargetInUse")),
-        ({"cluster": {"spec": {"storage": {"medium": "Memory"}}}}, aborts("TargetUnsuitable")),
-        ({"cluster": {"spec": {"storage": {"size": "1Mi"}}}}, aborts("TargetUnsuitable")),
-        ({"cluster": {"spec": {"options": {"quotaBackendBytes": "1Mi"}}}}, aborts("TargetUnsuitable")),
-        ({"cluster": {"spec": {"paused": True}}}, aborts("TargetUnsuitable")),
-        ({"cluster": {"spec": {"hibernation": "Enabled"}}}, aborts("TargetUnsuitable")),
+        ({"cluster": None}, cancels("TargetNotFound")),
+        ({"target_users": ("ApiServerBinding b",)}, cancels("TargetInUse")),
+        ({"target": replace(EMPTY, keys=1)}, cancels("TargetInUse")),
+        ({"cluster": {"spec": {"storage": {"medium": "Memory"}}}}, cancels("TargetUnsuitable")),
+        ({"cluster": {"spec": {"storage": {"size": "1Mi"}}}}, cancels("TargetUnsuitable")),
+        ({"cluster": {"spec": {"options": {"quotaBackendBytes": "1Mi"}}}}, cancels("TargetUnsuitable")),
+        ({"cluster": {"spec": {"paused": True}}}, cancels("TargetUnsuitable")),
+        ({"cluster": {"spec": {"hibernation": "Enabled"}}}, cancels("TargetUnsuitable")),
         ({"cluster": requesting("another")}, []),
         ({"target": None}, []),
         ({"target": replace(EMPTY, alarms=(FENCE, fence_alarm(1)))}, []),
         ({"target": unfenced(EMPTY)}, ["fence the target"]),
         ({"target": unfenced(EMPTY), "cluster": conditions("Ready", "False")}, []),
         ({"target": unfenced(EMPTY), "attempt": {"targetClusterID": None}}, ["Preparing"]),
-        ({"attempt": {"targetClusterID": OTHER_ID}}, aborts("TargetChanged")),
-        ({"attempt": {"targetUID": "another"}}, aborts("TargetChanged")),
+        ({"attempt": {"targetClusterID": OTHER_ID}}, cancels("TargetChanged")),
+        ({"attempt": {"targetUID": "another"}}, cancels("TargetChanged")),
         # The restore.
         ({"restore": None}, ["create EtcdRestore m-one"]),
-        ({"restore": TERMINATING}, aborts("RestoreFailed")),
+        ({"restore": TERMINATING}, cancels("RestoreFailed")),
         ({"progress": {"phase": "Staging", "error": "The volume is full."}}, []),
         ({"target_pods": ()}, []),
         ({"target_pods": pods(Purpose.RELAY, None)}, []),
@@ -361,7 +361,7 @@ def test_reviewed_source_is_kept_until_the_new_check_can_be_compared_with_it() -
         ({"binding": {"status": {"migration": {"observedInstructions": "earlier"}}}}, []),
         ({"binding": conditions("ReadyForCutover", generation=0)}, []),
         ({"binding": conditions("ReadyForCutover", "Unknown")}, []),
-        ({"binding": conditions("ReadyForCutover", "False")}, aborts("Cause")),
+        ({"binding": conditions("ReadyForCutover", "False")}, cancels("Cause")),
     ],
 )
 def test_control_plane_is_not_fenced_until_its_agents_are_ready(changes: Changes, expected: list[str]) -> None:
@@ -374,17 +374,17 @@ def test_control_plane_is_not_fenced_until_its_agents_are_ready(changes: Changes
     [
         ({"pods": ()}, ["create Pod m-copy-one"]),  # The fixed name prevents a second pod.
         ({"pods": pods(Purpose.MIGRATION_COPY, None)}, []),
-        ({"pods": pods(Purpose.MIGRATION_COPY, None, **DELETED)}, aborts("CopyFailed")),
-        ({"pods": pods(Purpose.MIGRATION_COPY, agent_result({}))}, aborts("CopyFailed")),
-        ({"pods": pods(Purpose.MIGRATION_COPY, agent_error("", code="FenceLifted"))}, aborts("FenceLifted")),
-        ({"pods": pods(Purpose.MIGRATION_COPY, agent_error("", code="SourceAlarm"))}, aborts("SourceAlarm")),
-        ({"claim": None}, aborts("CopyFailed")),
-        ({"claim": Claim(TERMINATING)}, aborts("CopyFailed")),
-        ({"target": unfenced(EMPTY)}, aborts("TargetChanged")),
-        ({"target": replace(EMPTY, alarms=(fence_alarm(1),))}, aborts("TargetChanged")),
-        ({"restore": None}, aborts("RestoreFailed")),
-        ({"restore": {"status": {"phase": "Skipped"}}}, aborts("RestoreFailed")),
-        ({"restore": {"status": {"phase": "Failed"}}}, aborts("RestoreFailed")),
+        ({"pods": pods(Purpose.MIGRATION_COPY, None, **DELETED)}, cancels("CopyFailed")),
+        ({"pods": pods(Purpose.MIGRATION_COPY, agent_result({}))}, cancels("CopyFailed")),
+        ({"pods": pods(Purpose.MIGRATION_COPY, agent_error("", code="FenceLifted"))}, cancels("FenceLifted")),
+        ({"pods": pods(Purpose.MIGRATION_COPY, agent_error("", code="SourceAlarm"))}, cancels("SourceAlarm")),
+        ({"claim": None}, cancels("CopyFailed")),
+        ({"claim": Claim(TERMINATING)}, cancels("CopyFailed")),
+        ({"target": unfenced(EMPTY)}, cancels("TargetChanged")),
+        ({"target": replace(EMPTY, alarms=(fence_alarm(1),))}, cancels("TargetChanged")),
+        ({"restore": None}, cancels("RestoreFailed")),
+        ({"restore": {"status": {"phase": "Skipped"}}}, cancels("RestoreFailed")),
+        ({"restore": {"status": {"phase": "Failed"}}}, cancels("RestoreFailed")),
     ],
 )
 def test_copy_needs_a_snapshot_and_a_fenced_target(changes: Changes, expected: list[str]) -> None:
@@ -395,31 +395,34 @@ def test_copy_needs_a_snapshot_and_a_fenced_target(changes: Changes, expected: l
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"spec": {"cutover": False}}, aborts("Canceled")),
-        ({"metadata": DELETED}, aborts("Canceled")),
-        ({"attempt": {"copyStartedAt": EARLIER}}, aborts("DeadlineExceeded")),
+        ({"spec": {"cutover": False}}, cancels("Canceled")),
+        ({"metadata": DELETED}, cancels("Canceled")),
+        ({"attempt": {"copyStartedAt": EARLIER}}, cancels("DeadlineExceeded")),
         ({"unreadable": UNREADABLE}, []),
-        ({"unreadable": UNREADABLE, "attempt": {"copyStartedAt": EARLIER}}, aborts("DeadlineExceeded")),
-        ({"rejection": "Forbidden"}, aborts("RequestRejected")),
-        ({"name_conflicts": ("EtcdRestore m-one",)}, aborts("NameConflict")),
-        ({"cluster": None}, aborts("TargetChanged")),
-        ({"cluster": TERMINATING}, aborts("TargetChanged")),
-        ({"cluster": {"metadata": {"uid": "another"}}}, aborts("TargetChanged")),
+        ({"unreadable": UNREADABLE, "attempt": {"copyStartedAt": EARLIER}}, cancels("DeadlineExceeded")),
+        ({"rejection": "Forbidden"}, cancels("RequestRejected")),
+        ({"name_conflicts": ("EtcdRestore m-one",)}, cancels("NameConflict")),
+        ({"cluster": None}, cancels("TargetChanged")),
+        ({"cluster": TERMINATING}, cancels("TargetChanged")),
+        ({"cluster": {"metadata": {"uid": "another"}}}, cancels("TargetChanged")),
         ({"target": None}, []),
         ({"target": EMPTY}, []),
         ({"progress": {"phase": "Starting"}}, []),
         ({"progress": {"id": "another"}}, []),
-        ({"progress": {"phase": "Failed"}}, aborts("RestoreFailed")),
-        ({"restore": {"spec": {"rollback": True}}}, aborts("RestoreFailed")),
-        (ROLLED_BACK, aborts("RestoreFailed")),
+        ({"progress": {"phase": "Failed"}}, cancels("RestoreFailed")),
+        ({"restore": {"spec": {"rollback": True}}}, cancels("RestoreFailed")),
+        (ROLLED_BACK, cancels("RestoreFailed")),
         (EXPIRED_PROOF, [START_VERIFY]),
         ({"pods": pods(Purpose.MIGRATION_VERIFY, VERIFIED, None)}, []),
         ({"pods": pods(Purpose.MIGRATION_VERIFY, VERIFIED, **DELETED)}, [START_VERIFY]),
         ({"pods": pods(Purpose.MIGRATION_VERIFY, VERIFIED, task="old")}, [START_VERIFY, "delete Pod migration-verify"]),
-        ({"pods": pods(Purpose.MIGRATION_VERIFY, MISMATCH, VERIFIED)}, aborts("VerificationFailed")),
-        ({"pods": pods(Purpose.MIGRATION_VERIFY, agent_result({}))}, aborts("VerificationFailed")),
+        ({"pods": pods(Purpose.MIGRATION_VERIFY, MISMATCH, VERIFIED)}, cancels("VerificationFailed")),
+        ({"pods": pods(Purpose.MIGRATION_VERIFY, agent_result({}))}, cancels("VerificationFailed")),
         ({"pods": pods(Purpose.MIGRATION_VERIFY, agent_error(""))}, [START_VERIFY]),
-        ({"pods": pods(Purpose.MIGRATION_VERIFY, agent_error("")) * MAX_VERIFY_FAILURES}, aborts("VerificationFailed")),
+        (
+            {"pods": pods(Purpose.MIGRATION_VERIFY, agent_error("")) * MAX_VERIFY_FAILURES},
+            cancels("VerificationFailed"),
+        ),
     ],
 )
 def test_cutover_is_committed_only_with_a_verified_copy(changes: Changes, expected: list[str]) -> None:
@@ -438,10 +441,10 @@ def test_leases_of_the_source_are_renewed_on_the_copy() -> None:
     [
         ({"pods": pods(Purpose.MIGRATION_VERIFY, VERIFIED, uid="later")}, [PATCH_BINDING]),
         ({"binding": conditions("ReadyForCutover", "Unknown")}, []),
-        ({"binding": conditions("ReadyForCutover", "False")}, aborts("ControlPlaneNotReady")),
-        ({"binding": None}, aborts("ControlPlaneNotReady")),
-        ({"binding": TERMINATING}, aborts("ControlPlaneNotReady")),
-        ({"binding": HANDED_OVER}, aborts("ControlPlaneNotReady")),
+        ({"binding": conditions("ReadyForCutover", "False")}, cancels("ControlPlaneNotReady")),
+        ({"binding": None}, cancels("ControlPlaneNotReady")),
+        ({"binding": TERMINATING}, cancels("ControlPlaneNotReady")),
+        ({"binding": HANDED_OVER}, cancels("ControlPlaneNotReady")),
     ],
 )
 def test_node_agents_must_confirm_the_fence_after_the_verification(changes: Changes, expected: list[str]) -> None:
@@ -460,9 +463,9 @@ def test_node_agents_must_confirm_the_fence_after_the_verification(changes: Chan
         ({"target": replace(COPY, cluster_id=OTHER_ID)}, []),
         ({"status": {"verification": {"clusterID": OTHER_ID}}}, ["Switching"]),
         ({"record": observe("Verifying").record}, [WRITE_RECORD]),
-        ({"cluster": TERMINATING}, aborts("TargetChanged")),
-        ({"restore": {"spec": {"rollback": True}}}, aborts("RestoreFailed")),
-        ({"pods": pods(Purpose.MIGRATION_VERIFY, MISMATCH)}, aborts("VerificationFailed")),
+        ({"cluster": TERMINATING}, cancels("TargetChanged")),
+        ({"restore": {"spec": {"rollback": True}}}, cancels("RestoreFailed")),
+        ({"pods": pods(Purpose.MIGRATION_VERIFY, MISMATCH)}, cancels("VerificationFailed")),
     ],
 )
 def test_target_opens_only_with_a_recent_proof(changes: Changes, expected: list[str]) -> None:
@@ -479,8 +482,8 @@ def test_target_opens_only_with_a_recent_proof(changes: Changes, expected: list[
         ({"target": unfenced(EMPTY)}, "no longer has the verified copy"),
     ],
 )
-def test_switch_is_not_aborted_if_the_target_may_have_accepted_writes(changes: Changes, cause: str) -> None:
-    assert outcome(observe("Switching", **ROLLED_BACK)) == aborts("RestoreFailed")
+def test_switch_is_not_canceled_if_the_target_may_have_accepted_writes(changes: Changes, cause: str) -> None:
+    assert outcome(observe("Switching", **ROLLED_BACK)) == cancels("RestoreFailed")
     observed = observe("Switching", **ROLLED_BACK, **changes)
     assert outcome(observed) == []
     assert cause in str(plan_migration(observed).problem)
@@ -496,8 +499,8 @@ def test_switch_is_not_aborted_if_the_target_may_have_accepted_writes(changes: C
     ],
 )
 def test_source_stays_fenced_once_someone_has_opened_the_copy(evidence: Changes) -> None:
-    assert START_LIFT in outcome(observe("Aborting", **RESTORED))
-    assert outcome(observe("Aborting", **RESTORED | evidence)) == [*aborts("OpenedByHand"), "opened"]
+    assert START_LIFT in outcome(observe("Canceling", **RESTORED))
+    assert outcome(observe("Canceling", **RESTORED | evidence)) == [*cancels("OpenedByHand"), "opened"]
     assert outcome(observe("Verifying", spec={"cutover": False}, **evidence)) == ["Switching", "opened"]
     assert outcome(observe("Switching", **evidence)) == ["Switching", "opened"]
 
@@ -508,8 +511,8 @@ def test_source_stays_fenced_once_someone_has_opened_the_copy(evidence: Changes)
 )
 def test_other_data_is_not_taken_for_an_open_copy_during_a_rollback(changes: Changes) -> None:
     base: Changes = RESTORED | {"target": replace(unfenced(COPY), keys=5), "progress": {"phase": "RollingBack"}}
-    assert observe("Aborting", **base).is_copy_open
-    assert not observe("Aborting", **base | changes).is_copy_open
+    assert observe("Canceling", **base).is_copy_open
+    assert not observe("Canceling", **base | changes).is_copy_open
 
 
 @pytest.mark.parametrize(
@@ -528,10 +531,10 @@ def test_cluster_id_of_a_rollback_is_not_that_of_the_copy(changes: Changes) -> N
     assert observe("Verifying", **changes).copy_cluster_id is None
 
 
-def test_abort_neither_lifts_nor_rolls_back_after_the_copy_was_open() -> None:
-    opened = observe("Aborting", **RESTORED, status={"openedAt": NOW})
+def test_cancellation_neither_lifts_nor_rolls_back_after_the_copy_was_open() -> None:
+    opened = observe("Canceling", **RESTORED, status={"openedAt": NOW})
     assert outcome(opened) == ["delete EtcdRestore m-one", DELETE_RECORD]
-    assert outcome(replace(opened, restore=None, record=None)) == ["Aborted"]
+    assert outcome(replace(opened, restore=None, record=None)) == ["Canceled"]
     assert outcome(replace(opened, restore=None, record=None, unreadable=UNREADABLE)) == []
 
 
@@ -562,17 +565,17 @@ def test_migration_completes_only_after_the_api_servers_have_switched(changes: C
         ({"target": None}, []),
         ({"unreadable": UNREADABLE}, []),
         ({"restore": {}}, ["delete EtcdRestore m-one"]),
-        ({"cluster": requesting(observe("Aborting").request_id)}, []),
+        ({"cluster": requesting(observe("Canceling").request_id)}, []),
         *(({"progress": {"phase": phase}}, []) for phase in ("Staging", "Stopping", "Starting")),
         ({"progress": {"phase": "RollingBack"}, **ROLLED_BACK}, []),
         ({"history": ["restore"]}, ["create EtcdRestore m-one"]),
         ({"attempt": {**LIFTED, "targetClusterID": None}}, [DELETE_CLAIM]),
     ],
 )
-def test_abort_opens_only_a_target_that_is_empty_and_stays_empty(changes: Changes, expected: list[str]) -> None:
+def test_cancellation_opens_only_a_target_that_is_empty_and_stays_empty(changes: Changes, expected: list[str]) -> None:
     base: Changes = {"attempt": LIFTED, "record": None}
-    assert outcome(observe("Aborting", **base)) == [OPEN_TARGET]
-    assert outcome(observe("Aborting", **base | changes)) == expected
+    assert outcome(observe("Canceling", **base)) == [OPEN_TARGET]
+    assert outcome(observe("Canceling", **base | changes)) == expected
 
 
 @pytest.mark.parametrize(
@@ -585,76 +588,76 @@ def test_abort_opens_only_a_target_that_is_empty_and_stays_empty(changes: Change
         ({"restore": {"status": {"phase": "Pending"}}}, []),
     ],
 )
-def test_abort_rolls_back_only_its_own_restore_and_only_once(changes: Changes, expected: list[str]) -> None:
+def test_cancellation_rolls_back_only_its_own_restore_and_only_once(changes: Changes, expected: list[str]) -> None:
     base: Changes = RESTORED | {"attempt": LIFTED, "record": None}
-    assert outcome(observe("Aborting", **base)) == ["patch EtcdRestore m-one"]
-    assert outcome(observe("Aborting", **base | changes)) == expected
+    assert outcome(observe("Canceling", **base)) == ["patch EtcdRestore m-one"]
+    assert outcome(observe("Canceling", **base | changes)) == expected
 
 
 @pytest.mark.parametrize("changes", [{"progress": None, "target": None}, {"target": unfenced(EMPTY)}])
 def test_copy_is_not_assumed_to_be_replaced(changes: Changes) -> None:
-    assert "patch EtcdRestore m-one" in outcome(observe("Aborting", **RESTORED | changes))
+    assert "patch EtcdRestore m-one" in outcome(observe("Canceling", **RESTORED | changes))
 
 
-def test_abort_leaves_a_source_alone_that_it_never_fenced() -> None:
-    assert outcome(observe("Aborting")) == [START_LIFT, OPEN_TARGET]
-    assert outcome(observe("Aborting", attempt={"copyStartedAt": None})) == [OPEN_TARGET, DELETE_RECORD]
+def test_cancellation_leaves_a_source_alone_that_it_never_fenced() -> None:
+    assert outcome(observe("Canceling")) == [START_LIFT, OPEN_TARGET]
+    assert outcome(observe("Canceling", attempt={"copyStartedAt": None})) == [OPEN_TARGET, DELETE_RECORD]
 
 
-def test_abort_only_lifts_the_fence_while_an_object_is_unreadable() -> None:
-    assert "apply NetworkPolicy m-migration-uid-m" in outcome(observe("Aborting", cluster=None))
-    assert outcome(observe("Aborting", cluster=None, unreadable={"EtcdCluster a": "Forbidden"})) == [START_LIFT]
+def test_cancellation_only_lifts_the_fence_while_an_object_is_unreadable() -> None:
+    assert "apply NetworkPolicy m-migration-uid-m" in outcome(observe("Canceling", cluster=None))
+    assert outcome(observe("Canceling", cluster=None, unreadable={"EtcdCluster a": "Forbidden"})) == [START_LIFT]
 
 
 def test_fence_is_lifted_with_the_recorded_credentials_after_the_secret_was_deleted() -> None:
-    assert outcome(observe("Aborting", secrets={})) == ["create Secret m-one", START_LIFT, OPEN_TARGET]
+    assert outcome(observe("Canceling", secrets={})) == ["create Secret m-one", START_LIFT, OPEN_TARGET]
 
 
 @pytest.mark.parametrize("report", [None, agent_error("The source is unreachable.")])
-def test_abort_does_not_end_before_a_lift_has_succeeded(report: Manifest | None) -> None:
-    observed = observe("Aborting", target=unfenced(EMPTY), claim=None)
-    assert outcome(replace(observed, pods=planned_pods(observed, agent_result({})))) == ["Aborting", "lifted"]
+def test_cancellation_does_not_end_before_a_lift_has_succeeded(report: Manifest | None) -> None:
+    observed = observe("Canceling", target=unfenced(EMPTY), claim=None)
+    assert outcome(replace(observed, pods=planned_pods(observed, agent_result({})))) == ["Canceling", "lifted"]
     assert outcome(replace(observed, pods=planned_pods(observed, report))) == []
     assert outcome(replace(observed, pods=planned_pods(observed, report), at=NOW + timedelta(hours=1))) == [START_LIFT]
 
 
 def test_lift_is_not_final_if_the_copy_pod_could_fence_the_source_afterwards() -> None:
-    copying = observe("Aborting", pods=pods(Purpose.MIGRATION_COPY, None, **DELETED))
+    copying = observe("Canceling", pods=pods(Purpose.MIGRATION_COPY, None, **DELETED))
     early_lift = planned_pods(copying, agent_result({}))
     assert "lifted" not in outcome(replace(copying, pods=(*copying.pods, *early_lift)))
     assert START_LIFT in outcome(replace(copying, pods=early_lift))
 
 
-@pytest.mark.parametrize("phase", ["Aborting", "Aborted"])
+@pytest.mark.parametrize("phase", ["Canceling", "Canceled"])
 def test_late_copy_pod_restarts_the_lift(phase: str) -> None:
-    assert "Aborting" not in outcome(observe(phase, attempt=LIFTED, pods=pods(Purpose.MIGRATION_COPY, COPIED)))
+    assert "Canceling" not in outcome(observe(phase, attempt=LIFTED, pods=pods(Purpose.MIGRATION_COPY, COPIED)))
     plan = plan_migration(observe(phase, attempt=LIFTED, pods=pods(Purpose.MIGRATION_COPY, None)))
-    assert (plan.changes["phase"], plan.changes["attempt"].lifted_at) == ("Aborting", None)
+    assert (plan.changes["phase"], plan.changes["attempt"].lifted_at) == ("Canceling", None)
 
 
 def test_lift_without_a_pod_needs_the_answers_of_the_source() -> None:
-    observed = observe("Aborting", is_namespace_terminating=True, cluster=None, claim=None)
+    observed = observe("Canceling", is_namespace_terminating=True, cluster=None, claim=None)
     lifted = unfenced(FENCED_SOURCE)
-    assert outcome(replace(observed, source_reports=(lifted,))) == ["Aborting", "lifted"]
+    assert outcome(replace(observed, source_reports=(lifted,))) == ["Canceling", "lifted"]
     assert outcome(replace(observed, source_reports=(lifted, FENCED_SOURCE))) == ["lift the source's fence"]
     assert outcome(observed) == []
 
 
 @pytest.mark.parametrize(("reason", "is_advised"), [("Canceled", True), ("SourceAlarm", False)])
 def test_lift_command_is_not_advised_if_it_would_clear_another_alarm(reason: str, is_advised: bool) -> None:
-    observed = observe("Aborting", rejection="Forbidden", attempt={"abort": {"reason": reason, "message": ""}})
+    observed = observe("Canceling", rejection="Forbidden", attempt={"cancellation": {"reason": reason, "message": ""}})
     assert ("status.liftFenceCommand" in str(plan_migration(observed).problem)) == is_advised
 
 
 @pytest.mark.parametrize(("cutover", "is_allowed"), [(False, True), (True, None)])
-def test_aborted_cutover_does_not_repeat_until_it_is_requested_again(cutover: bool, is_allowed: bool | None) -> None:
-    observed = observe("Aborting", spec={"cutover": cutover}, attempt=LIFTED, cluster=None, claim=None, record=None)
-    assert plan_migration(observed).changes == {"phase": "Aborted", "cutover_allowed": is_allowed}
+def test_canceled_cutover_does_not_repeat_until_it_is_requested_again(cutover: bool, is_allowed: bool | None) -> None:
+    observed = observe("Canceling", spec={"cutover": cutover}, attempt=LIFTED, cluster=None, claim=None, record=None)
+    assert plan_migration(observed).changes == {"phase": "Canceled", "cutover_allowed": is_allowed}
 
 
-@pytest.mark.parametrize("phase", [*CANCELABLE_PHASES, "Switching", "Aborting"])
+@pytest.mark.parametrize("phase", [*CANCELABLE_PHASES, "Switching", "Canceling"])
 def test_deletion_waits_for_the_end_of_the_cutover(phase: str) -> None:
-    assert outcome(observe("Aborted", metadata=DELETED)) == [PATCH_FINALIZER]
+    assert outcome(observe("Canceled", metadata=DELETED)) == [PATCH_FINALIZER]
     assert PATCH_FINALIZER not in outcome(observe(phase, metadata=DELETED, pods=()))
 
 
@@ -670,13 +673,13 @@ def test_deletion_waits_for_the_end_of_the_cutover(phase: str) -> None:
 )
 def test_fence_is_left_to_the_user_only_as_a_last_resort(changes: Changes) -> None:
     base: Changes = {"metadata": DELETED, "is_namespace_terminating": True, "at": NOW + NAMESPACE_DELETION_TIMEOUT}
-    assert outcome(observe("Aborting", **base)) == [PATCH_FINALIZER]  # The fence record remains.
-    assert not leaves_fence_to_user(observe("Aborting", **base | changes))
+    assert outcome(observe("Canceling", **base)) == [PATCH_FINALIZER]  # The fence record remains.
+    assert not leaves_fence_to_user(observe("Canceling", **base | changes))
 
 
 def test_binding_that_api_servers_may_use_is_not_deleted() -> None:
     deleted: Changes = {"spec": KUBEADM, "metadata": DELETED, "cluster": None, "pods": ()}
-    assert outcome(observe("Aborted", **deleted)) == ["delete ApiServerBinding m"]
+    assert outcome(observe("Canceled", **deleted)) == ["delete ApiServerBinding m"]
     assert outcome(observe("Switching", **deleted)) == [PATCH_FINALIZER]
     assert delete_binding(observe("Completed", **deleted, binding=HANDED_OVER)) == ()
 
@@ -723,16 +726,16 @@ def test_own_fence_and_restore_do_not_block_the_preparation() -> None:
 
 def test_running_version_of_the_target_must_fit_the_source() -> None:
     assert outcome(checked("Preparing", {}, cluster={"status": {"version": "3.6.0"}})) == ["Copying"]
-    assert outcome(checked("Preparing", {}, cluster={"status": {"version": "3.5.0"}})) == aborts("TargetUnsuitable")
+    assert outcome(checked("Preparing", {}, cluster={"status": {"version": "3.5.0"}})) == cancels("TargetUnsuitable")
 
 
 def test_deleting_the_restore_does_not_discard_a_loaded_copy() -> None:
-    assert outcome(observe("Verifying", restore=None, history=[])) == aborts("RestoreFailed")
+    assert outcome(observe("Verifying", restore=None, history=[])) == cancels("RestoreFailed")
     assert outcome(observe("Verifying", restore=None)) == ["Switching"]
 
 
 def test_deadline_does_not_hide_that_the_source_has_another_alarm() -> None:
     late = {"copyStartedAt": EARLIER}
     failed = pods(Purpose.MIGRATION_COPY, agent_error("", code="SourceAlarm"))
-    assert outcome(observe("Copying", attempt=late)) == aborts("DeadlineExceeded")
-    assert outcome(observe("Copying", attempt=late, pods=failed)) == aborts("SourceAlarm")
+    assert outcome(observe("Copying", attempt=late)) == cancels("DeadlineExceeded")
+    assert outcome(observe("Copying", attempt=late, pods=failed)) == cancels("SourceAlarm")

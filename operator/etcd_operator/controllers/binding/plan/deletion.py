@@ -15,7 +15,7 @@ from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.problem import Problem
 
 DELETION_POLL_SECONDS = 1.0
-#: How long a terminating binding tries to delete the node agents of an aborted migration. Agents that are left behind
+#: How long a terminating binding tries to delete the node agents of a canceled migration. Agents that are left behind
 #: never switch their API servers.
 WITHDRAWAL_TIMEOUT = timedelta(minutes=10)
 #: The deletion continues in the next reconcile.
@@ -39,7 +39,7 @@ def retry_withdrawal(observed: Observation, problem: Problem | None) -> BindingP
         minutes = WITHDRAWAL_TIMEOUT.seconds // 60
         return replace(RETRY, waiting=f"Waiting up to {minutes} minutes to delete the node agents. {cause}")
     message = (
-        f"Cannot delete the node agents. {cause} If the migration was aborted, delete the pods and Secrets"
+        f"Cannot delete the node agents. {cause} If the migration was canceled, delete the pods and Secrets"
         " kube-system/external-etcd-NODE in the target cluster."
     )
     return BindingPlan(events=(_revert_failed(message),))

@@ -91,7 +91,7 @@ def plan_migration(observed: Observation, desired: EtcdClientConfig | None, *, i
     assert migration is not None
     refusal = _check_settings(observed)
     if refusal and observed.is_standby and has_opened(observed):
-        # The migration cannot abort anymore. An API server that does not switch would stay on the fenced source.
+        # The migration cannot cancel anymore. An API server that does not switch would stay on the fenced source.
         plan = plan_migration(_without_refused_settings(observed), desired, is_overdue=is_overdue)
         message = sentences(plan.waiting_for.message if plan.waiting_for else None, refusal.message)
         return replace(plan, waiting_for=replace(refusal, message=message))

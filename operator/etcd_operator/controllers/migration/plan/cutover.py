@@ -1,4 +1,4 @@
-"""The phases Copying, Restoring and Verifying, in which the source is fenced and any failure aborts the cutover.
+"""The phases Copying, Restoring and Verifying, in which the source is fenced and any failure cancels the cutover.
 
 A helper pod fences the source etcd and saves its snapshot. An EtcdRestore loads the snapshot into the target
 EtcdCluster, and a second pod verifies that this copy equals the source.
@@ -7,7 +7,7 @@ EtcdCluster, and a second pod verifies that this copy equals the source.
 from dataclasses import replace
 
 from etcd_operator.controllers.migration.plan.helpers import (
-    abort_reason,
+    cancellation_reason,
     delete_pods,
     failure_of,
     find_start_problem,
@@ -15,7 +15,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
     standby_instructions,
     start_pod,
 )
-from etcd_operator.controllers.migration.plan.steps import Plan, abort, enter
+from etcd_operator.controllers.migration.plan.steps import Plan, cancel, enter
 from etcd_operator.controllers.migration.plan.verify import Comparison, compare
 from etcd_operator.controllers.migration.resources import attempt_name, source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation, deadline_of
@@ -32,24 +32,24 @@ from etcd_operator.core.problem import Problem
 def plan_fenced_phase(observed: Observation) -> Plan:
     """Plan the phase Copying, Restoring or Verifying."""
     if problem := _find_target_change(observed) or _find_control_plane_problem(observed):
-        return abort(observed, problem.reason, problem.message)
+        return cancel(observed, problem.reason, problem.message)
     if observed.rejection:
-        return abort(observed, MigrationReason.REQUEST_REJECTED, observed.rejection)
+        return cancel(observed, MigrationReason.REQUEST_REJECTED, observed.rejection)
     plan = _plan_copying(observed) if observed.status.phase == "Copying" else _plan_restoring(observed)
     return enforce_deadline(observed, plan)
 
 
 def enforce_deadline(observed: Observation, plan: Plan) -> Plan:
-    """Return the plan, or an abort if `spec.fenceTimeout` has expired."""
+    """Return the plan, or a cancellation if `spec.fenceTimeout` has expired."""
     deadline = deadline_of(observed.migration, observed.attempt)
-    if deadline is None or observed.at < deadline or plan.changes.get("phase") == "Aborting":
+    if deadline is None or observed.at < deadline or plan.changes.get("phase") == "Canceling":
         return plan
     message = (
         f"The cutover was still in the phase {observed.status.phase} when spec.fenceTimeout "
         f"({observed.migration.spec.fence_timeout}) expired. Increase the timeout before you try again."
     )
     cause = plan.problem.message if plan.problem else observed.pod_setup
-    return abort(observed, MigrationReason.DEADLINE_EXCEEDED, message, cause)
+    return cancel(observed, MigrationReason.DEADLINE_EXCEEDED, message, cause)
 
 
 def _find_target_change(observed: Observation) -> Problem | None:
@@ -87,9 +87,9 @@ def _describe_lost_claim(observed: Observation) -> str:
 
 def _plan_copying(observed: Observation) -> Plan:
     if cause := _describe_lost_claim(observed):
-        return abort(observed, MigrationReason.COPY_FAILED, cause)
+        return cancel(observed, MigrationReason.COPY_FAILED, cause)
     if cause := describe_restore_failure(observed):
-        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
+        return cancel(observed, MigrationReason.RESTORE_FAILED, cause)
     pods = observed.pods_for(Purpose.MIGRATION_COPY, observed.attempt.id)
     if not pods:
         # The relay pod has mounted the snapshot's volume, which only one node can do at a time.
@@ -107,11 +107,11 @@ def _plan_copying(observed: Observation) -> Plan:
             fenced_at=pod.plausible_time(timestamp_or(result.fenced_at, observed.at), observed.at),
         )
     if pod.is_terminating:
-        return abort(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} was deleted.")
+        return cancel(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} was deleted.")
     if failure := failure_of(pod):
-        return abort(observed, abort_reason(failure, MigrationReason.COPY_FAILED), failure.message)
+        return cancel(observed, cancellation_reason(failure, MigrationReason.COPY_FAILED), failure.message)
     if has_finished(pod):
-        return abort(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} reported no result.")
+        return cancel(observed, MigrationReason.COPY_FAILED, f"Pod {pod.name} reported no result.")
     return Plan(problem=find_start_problem(observed, pod))
 
 
@@ -153,11 +153,11 @@ def describe_restore_failure(observed: Observation) -> str:
 def _plan_restoring(observed: Observation) -> Plan:
     """Restore and verify at the same time. The verify pod waits for the copy, so its start adds no downtime."""
     if cause := describe_restore_failure(observed):
-        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
+        return cancel(observed, MigrationReason.RESTORE_FAILED, cause)
     is_restored = observed.progress is not None and observed.progress.phase == "Completed"
     comparison = compare(observed, needs_proof=is_restored)
     if failure := comparison.failure or comparison.repeated_error:
-        return abort(observed, failure.reason, failure.message)
+        return cancel(observed, failure.reason, failure.message)
     if is_restored and observed.status.phase == "Restoring":
         return enter("Verifying")
     plan = _confirm(observed, comparison)

@@ -166,7 +166,7 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
     spec = observed.migration.spec
     message = (
         "While the cutover blocks writes, the source's members fail /health and /readyz. A liveness probe on these "
-        "paths restarts them, which can abort the cutover. Use /livez or /health?exclude=CORRUPT, or remove the probe."
+        "paths restarts them, which can cancel the cutover. Use /livez or /health?exclude=CORRUPT, or remove the probe."
     )
     yield _problem(MigrationReason.HEALTH_PROBES, message)
     clients = "any clients other than the API servers" if spec.kubeadm else "all clients"
@@ -183,7 +183,7 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
     estimate = estimate_downtime(observed, facts)
     if _TIMEOUT_MARGIN_FACTOR * estimate.total_seconds() > spec.fence_timeout.total_seconds():
         message = (
-            f"The cutover may be aborted before it ends. Set spec.fenceTimeout to at least {_TIMEOUT_MARGIN_FACTOR} "
+            f"The cutover may be canceled before it ends. Set spec.fenceTimeout to at least {_TIMEOUT_MARGIN_FACTOR} "
             f"times the estimated downtime ({estimate})."
         )
         yield _problem(MigrationReason.FENCE_TIMEOUT_TOO_SHORT, message)

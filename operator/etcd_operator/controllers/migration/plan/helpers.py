@@ -66,8 +66,8 @@ def failure_of(pod: Pod) -> Failed | None:
     return status if isinstance(status, Failed) and has_finished(pod) else None
 
 
-def abort_reason(failure: Failed, default: str) -> str:
-    """Return the reason for the abort that a pod's error causes."""
+def cancellation_reason(failure: Failed, default: str) -> str:
+    """Return the reason for the cancellation that a pod's error causes."""
     if failure.code == ErrorCode.FENCE_LIFTED:
         return MigrationReason.FENCE_LIFTED
     return CheckReason.SOURCE_ALARM if failure.code == ErrorCode.SOURCE_ALARM else default

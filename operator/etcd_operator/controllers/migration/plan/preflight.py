@@ -46,7 +46,7 @@ from etcd_operator.core.steps import Step
 CHECK_BACKOFF = Backoff(minimum=timedelta(seconds=30), maximum=timedelta(minutes=30), factor=0.25)
 #: A check pod that runs for longer is reported as a blocker. It is replaced at the maximum of `CHECK_BACKOFF`.
 CHECK_TIMEOUT = timedelta(minutes=5)
-#: An older request for a cutover is aborted, so that the downtime does not start unattended when the operator returns.
+#: An older request for a cutover is canceled, so that the downtime does not start unattended when the operator returns.
 MAX_REQUEST_AGE = timedelta(minutes=5)
 #: The length of an attempt's ID, which must fit into the name of an EtcdRestore.
 _ATTEMPT_ID_CHARS = 8
@@ -86,7 +86,7 @@ def plan_preflight(observed: Observation) -> Plan:
 def refuse_cutover() -> Plan:
     """Block a migration whose `spec.cutover` was true from the start, and change nothing else.
 
-    The object may be a copy of an earlier migration, whose cutover must be neither repeated nor aborted.
+    The object may be a copy of an earlier migration, whose cutover must be neither repeated nor canceled.
     """
     message = (
         "No cutover starts, because spec.cutover was already true when the operator first saw this object. It may be "
@@ -99,8 +99,8 @@ def refuse_cutover() -> Plan:
 def start_cutover(observed: Observation) -> Plan:
     """Begin a new cutover attempt.
 
-    A lasting blocker aborts the attempt instead of delaying it. Otherwise, the downtime could start unattended whenever
-    the blocker is resolved.
+    A lasting blocker cancels the attempt instead of delaying it. Otherwise, the downtime could start unattended
+    whenever the blocker is resolved.
     """
     if observed.migration.metadata.generation == 1:
         return refuse_cutover()  # The object was recreated with its status.
@@ -115,7 +115,7 @@ def start_cutover(observed: Observation) -> Plan:
     if observed.at - requested_at > MAX_REQUEST_AGE:
         message = f"spec.cutover was set at {timestamp(requested_at)}, and the operator could not start in time."
         cause = Finding(reason=MigrationReason.DEADLINE_EXCEEDED, message=message)
-        return enter("Aborting", attempt=attempt.model_copy(update={"abort": cause}), blockers=(), **cleared)
+        return enter("Canceling", attempt=attempt.model_copy(update={"cancellation": cause}), blockers=(), **cleared)
     return enter("Preparing", attempt=attempt, blockers=(), **cleared)
 
 

@@ -11,7 +11,7 @@ from etcd_operator.controllers.migration.plan.cutover import describe_restore_fa
 from etcd_operator.controllers.migration.plan.helpers import instruct_binding, standby_instructions
 from etcd_operator.controllers.migration.plan.preflight import Preflight, check_control_plane, report, run_checks
 from etcd_operator.controllers.migration.plan.record import record_lift_command
-from etcd_operator.controllers.migration.plan.steps import FenceTarget, Plan, abort, enter, patch_resource
+from etcd_operator.controllers.migration.plan.steps import FenceTarget, Plan, cancel, enter, patch_resource
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.settings import inherited_settings_annotation
@@ -29,9 +29,9 @@ def plan_preparing(observed: Observation) -> Plan:
     """Check again, create the snapshot's claim and the fence record, start the node agents, and prepare the target."""
     preflight = run_checks(observed)
     plan = _find_blocker(observed, preflight) or _prepare(observed, preflight)
-    if observed.at >= observed.attempt.started_at + PREPARE_TIMEOUT and plan.changes.get("phase") != "Aborting":
+    if observed.at >= observed.attempt.started_at + PREPARE_TIMEOUT and plan.changes.get("phase") != "Canceling":
         message = f"The preparation did not finish within {PREPARE_TIMEOUT.seconds // 60} minutes."
-        plan = abort(
+        plan = cancel(
             observed, MigrationReason.DEADLINE_EXCEEDED, message, plan.problem.message if plan.problem else plan.waiting
         )
     changes = report(observed, preflight)
@@ -43,14 +43,14 @@ def plan_preparing(observed: Observation) -> Plan:
 
 def _find_blocker(observed: Observation, preflight: Preflight) -> Plan | None:
     if blocker := next((item for item in preflight.blockers if not item.transient), None):
-        return abort(observed, blocker.reason, blocker.message)
+        return cancel(observed, blocker.reason, blocker.message)
     reviewed, current = observed.status.source, preflight.source
     if reviewed and current and reviewed.cluster_id != current.cluster_id:
         message = (
             f"The endpoints now belong to etcd cluster {current.cluster_id} instead of {reviewed.cluster_id}. "
             "Confirm that it is the right source."
         )
-        return abort(observed, MigrationReason.SOURCE_REPLACED, message)
+        return cancel(observed, MigrationReason.SOURCE_REPLACED, message)
     readiness = observed.binding_readiness
     if (
         readiness
@@ -58,7 +58,7 @@ def _find_blocker(observed: Observation, preflight: Preflight) -> Plan | None:
         and observed.binding
         and not observed.binding.metadata.deletion_timestamp
     ):
-        return abort(observed, readiness.reason, readiness.message)
+        return cancel(observed, readiness.reason, readiness.message)
     return None
 
 
@@ -82,7 +82,7 @@ def _prepare(observed: Observation, preflight: Preflight) -> Plan:
 def _record_settings(observed: Observation) -> Plan | None:
     """Copy the target's helper pod settings to an annotation on the migration.
 
-    An abort needs them for the pod that disarms the source's fence, even if the target was deleted.
+    A cancellation needs them for the pod that disarms the source's fence, even if the target was deleted.
     """
     assert observed.cluster is not None
     migration, settings = observed.migration, inherited_settings_annotation(observed.cluster.spec)
@@ -112,10 +112,10 @@ def _fence_target(observed: Observation) -> Plan | None:
     attempt = observed.attempt
     identity = {"target_uid": observed.cluster.metadata.uid, "target_cluster_id": observed.target.cluster_id}
     if attempt.target_cluster_id is None:
-        # An abort must be able to tell the empty cluster from any other before it disarms the fence.
+        # A cancellation must be able to tell the empty cluster from any other before it disarms the fence.
         return enter("Preparing", attempt=attempt.model_copy(update=identity))
     if attempt != attempt.model_copy(update=identity):
-        return abort(observed, MigrationReason.TARGET_CHANGED, f"EtcdCluster {observed.cluster_name} was replaced.")
+        return cancel(observed, MigrationReason.TARGET_CHANGED, f"EtcdCluster {observed.cluster_name} was replaced.")
     if not observed.is_target_fenced:
         return Plan(
             steps=(FenceTarget(endpoint=observed.target.endpoint, fence=observed.fence),), waiting="Fencing the target."
@@ -127,7 +127,7 @@ def _start_restore(observed: Observation) -> Plan | None:
     """Request the restore, and wait until a pod on each member's volume is ready to download the snapshot."""
     assert observed.cluster is not None
     if cause := describe_restore_failure(observed):
-        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
+        return cancel(observed, MigrationReason.RESTORE_FAILED, cause)
     waiting = "Starting the pods that load the snapshot into the target."
     if observed.restore is None:
         return Plan(steps=(Create(manifest=observed.builder.restore(observed.attempt)),), waiting=waiting)

@@ -4,21 +4,21 @@ A cutover fences both the source and the target. The operator must never disarm 
 source's data.
 
 Each phase is written to the status before its work starts, with the resource version as a precondition. The copied data
-accepts writes only after the status says Switching, and the source only after it says Aborting. Two competing decisions
-therefore cannot both take effect.
+accepts writes only after the status says Switching, and the source only after it says Canceling. Two competing
+decisions therefore cannot both take effect.
 """
 
 from dataclasses import replace
 
 from etcd_operator.api.migration import CANCELABLE_PHASES
-from etcd_operator.controllers.migration.plan.abort import leaves_fence_to_user, plan_aborting, running_copy_pod
+from etcd_operator.controllers.migration.plan.cancel import leaves_fence_to_user, plan_canceling, running_copy_pod
 from etcd_operator.controllers.migration.plan.cutover import enforce_deadline, plan_fenced_phase
 from etcd_operator.controllers.migration.plan.findings import find_unreadable_object
 from etcd_operator.controllers.migration.plan.helpers import delete_binding, delete_pods
 from etcd_operator.controllers.migration.plan.preflight import plan_preflight, refuse_cutover, start_cutover
 from etcd_operator.controllers.migration.plan.prepare import plan_preparing
 from etcd_operator.controllers.migration.plan.record import delete_record
-from etcd_operator.controllers.migration.plan.steps import Plan, abort, delete_object, enter
+from etcd_operator.controllers.migration.plan.steps import Plan, cancel, delete_object, enter
 from etcd_operator.controllers.migration.plan.switch import plan_completed, plan_switching
 from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER
@@ -29,7 +29,7 @@ from etcd_operator.core.steps import Step, update_metadata
 #: The phases in which the checks run. None is that of a new object.
 CHECK_PHASES = (None, "Checking", "Blocked", "ReadyForCutover", "Preparing")
 #: The phases in which the source or the target may be fenced, and the operator has work to do.
-ACTIVE_PHASES = (*CANCELABLE_PHASES, "Switching", "Aborting")
+ACTIVE_PHASES = (*CANCELABLE_PHASES, "Switching", "Canceling")
 
 
 def plan_migration(observed: Observation) -> Plan:
@@ -75,13 +75,13 @@ def _plan_phase(observed: Observation) -> Plan:
             return plan_switching(observed)
         case "Completed":
             return plan_completed(observed)
-        case "Aborting" | "Aborted" if observed.attempt.lifted_at and running_copy_pod(observed):
+        case "Canceling" | "Canceled" if observed.attempt.lifted_at and running_copy_pod(observed):
             # A delayed request has created the copy pod, which can fence the source again.
-            return enter("Aborting", attempt=observed.attempt.model_copy(update={"lifted_at": None}))
-        case "Aborting":
-            return plan_aborting(observed)
-        case "Aborted":
-            return _plan_aborted(observed)
+            return enter("Canceling", attempt=observed.attempt.model_copy(update={"lifted_at": None}))
+        case "Canceling":
+            return plan_canceling(observed)
+        case "Canceled":
+            return _plan_canceled(observed)
         case _:
             return plan_preflight(observed)
 
@@ -91,13 +91,13 @@ def _stop_cutover(observed: Observation) -> Plan | None:
     if observed.is_copy_open:
         return enter("Switching", opened_at=observed.at)
     if observed.is_terminating:
-        return abort(observed, MigrationReason.CANCELED, "The EtcdMigration was deleted.")
+        return cancel(observed, MigrationReason.CANCELED, "The EtcdMigration was deleted.")
     if not observed.migration.spec.cutover:
-        return abort(observed, MigrationReason.CANCELED, "spec.cutover was set to false.")
+        return cancel(observed, MigrationReason.CANCELED, "spec.cutover was set to false.")
     return None
 
 
-def _plan_aborted(observed: Observation) -> Plan:
+def _plan_canceled(observed: Observation) -> Plan:
     """Keep showing the outcome until the spec changes."""
     migration = observed.migration
     if migration.spec.cutover:
@@ -110,7 +110,7 @@ def _plan_aborted(observed: Observation) -> Plan:
 def _needs_finalizer(observed: Observation) -> bool:
     """Whether a deletion needs the operator: to end a cutover, or to delete a binding, which has no owner."""
     phase = observed.status.phase
-    if phase in ("Completed", "Aborted"):
+    if phase in ("Completed", "Canceled"):
         return False
     return phase in ACTIVE_PHASES or observed.binding is not None or observed.migration.spec.kubeadm is not None
 
@@ -118,7 +118,7 @@ def _needs_finalizer(observed: Observation) -> bool:
 def _update_finalizer(observed: Observation) -> tuple[Step, ...]:
     """Add or remove the finalizer.
 
-    This is skipped after the API server has rejected a request, so that the phase can report the rejection or abort.
+    This is skipped after the API server has rejected a request, so that the phase can report the rejection or cancel.
     """
     if observed.is_terminating or observed.rejection:
         return ()

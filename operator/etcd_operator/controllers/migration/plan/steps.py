@@ -61,10 +61,10 @@ def enter(phase: MigrationPhase, **changes: Any) -> Plan:
     return Plan(changes={"phase": phase, **changes}, requeue_after=0.0)
 
 
-def abort(observed: Observation, reason: str, *messages: str) -> Plan:
-    """Enter the phase Aborting, and record the cause."""
+def cancel(observed: Observation, reason: str, *messages: str) -> Plan:
+    """Enter the phase Canceling, and record the cause."""
     cause = Finding(reason=reason, message=sentences(*messages))
-    return enter("Aborting", attempt=observed.attempt.model_copy(update={"abort": cause}))
+    return enter("Canceling", attempt=observed.attempt.model_copy(update={"cancellation": cause}))
 
 
 def delete_object(kind: str, live: KubeObject | None) -> tuple[Step, ...]:

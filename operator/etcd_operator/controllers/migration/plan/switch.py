@@ -1,6 +1,6 @@
 """The phases Switching and Completed, in which the target EtcdCluster takes over from the source etcd.
 
-Switching opens the target. It aborts only if the target is still fenced, because the target may otherwise have writes
+Switching opens the target. It cancels only if the target is still fenced, because the target may otherwise have writes
 that the source lacks.
 """
 
@@ -14,7 +14,7 @@ from etcd_operator.controllers.migration.plan.helpers import (
     standby_instructions,
 )
 from etcd_operator.controllers.migration.plan.record import delete_record, withdraw_lift_command
-from etcd_operator.controllers.migration.plan.steps import OpenTarget, Plan, abort, enter
+from etcd_operator.controllers.migration.plan.steps import OpenTarget, Plan, cancel, enter
 from etcd_operator.controllers.migration.plan.verify import compare, lease_pods
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.status import has_finished
@@ -47,12 +47,12 @@ def plan_switching(observed: Observation) -> Plan:
     if not observed.is_target_fenced:
         return _blocked(f"{subject} no longer has the verified copy", _MANUAL_LIFT_HINT)
     if observed.cluster.metadata.deletion_timestamp:
-        return abort(observed, MigrationReason.TARGET_CHANGED, f"{subject} is being deleted.")
+        return cancel(observed, MigrationReason.TARGET_CHANGED, f"{subject} is being deleted.")
     if cause := describe_restore_failure(observed):
-        return abort(observed, MigrationReason.RESTORE_FAILED, cause)
+        return cancel(observed, MigrationReason.RESTORE_FAILED, cause)
     comparison = compare(observed, needs_proof=True)
     if comparison.failure:
-        return abort(observed, comparison.failure.reason, comparison.failure.message)
+        return cancel(observed, comparison.failure.reason, comparison.failure.message)
     proof = comparison.proof
     if proof is None or proof.cluster_id != observed.target.cluster_id:
         waiting = (

@@ -8,8 +8,8 @@ from datetime import timedelta
 
 from etcd_operator.api.migration import Verification
 from etcd_operator.controllers.migration.plan.helpers import (
-    abort_reason,
     active_pods,
+    cancellation_reason,
     delete_pods,
     failure_of,
     find_start_problem,
@@ -28,7 +28,7 @@ from etcd_operator.core.steps import Step
 
 #: An older proof is not used, because the user may have disarmed the source's fence while the operator was down.
 MAX_PROOF_AGE = timedelta(seconds=30)
-#: After this many retryable failures, a cutover is aborted. In the phase Switching, the retries slow down instead.
+#: After this many retryable failures, a cutover is canceled. In the phase Switching, the retries slow down instead.
 MAX_VERIFY_FAILURES = 3
 _SLOW_RETRY_DELAY = timedelta(seconds=15)
 
@@ -39,7 +39,7 @@ class Comparison:
 
     Attributes:
         proof: A successful result that is at most `MAX_PROOF_AGE` old. `proof_pod` is the UID of its pod.
-        failure: An error that a retry cannot fix. The cutover must be aborted.
+        failure: An error that a retry cannot fix. The cutover must be canceled.
         repeated_error: Set if the last `MAX_VERIFY_FAILURES` pods failed, although a retry could succeed.
         running_pod: The name of the pod that has not finished, or "".
         problem: Why that pod does not start.
@@ -94,7 +94,7 @@ def _find_mismatch(pod: Pod) -> Problem | None:
         return Problem(reason=MigrationReason.VERIFICATION_FAILED, message=f"Pod {pod.name} reported no result.")
     if failure is None or failure.retryable:
         return None
-    return Problem(reason=abort_reason(failure, MigrationReason.VERIFICATION_FAILED), message=failure.message)
+    return Problem(reason=cancellation_reason(failure, MigrationReason.VERIFICATION_FAILED), message=failure.message)
 
 
 def _recent_proof(observed: Observation, pod: Pod) -> Verification | None:

@@ -1,7 +1,7 @@
-"""The phase Aborting, which returns the source and the target to their previous state, independently of each other.
+"""The phase Canceling, which returns the source and the target to their previous state, independently of each other.
 
-The abort runs a pod that lifts the source's fence. It also removes the copy from the target, and disarms the target's
-fence.
+The cancellation runs a pod that lifts the source's fence. It also removes the copy from the target, and disarms the
+target's fence.
 """
 
 from dataclasses import replace
@@ -51,7 +51,7 @@ from etcd_operator.core.steps import Create, Step
 #: A new lift pod starts while the previous ones fail, or while the copy pod could still set the fence. The interval
 #: grows with the time since the first one.
 LIFT_BACKOFF = Backoff(minimum=timedelta(seconds=10), maximum=timedelta(minutes=2), factor=0.5)
-#: How long the abort can delay the deletion of the namespace. The fence record remains after that.
+#: How long the cancellation can delay the deletion of the namespace. The fence record remains after that.
 NAMESPACE_DELETION_TIMEOUT = timedelta(minutes=2)
 #: An unfinished lift pod is replaced at this age, because its node may have failed.
 LIFT_TIMEOUT = timedelta(seconds=60)
@@ -65,7 +65,7 @@ _OTHER_ALARM_HINT = (
 _REPAIR_HINT = "Repair the EtcdCluster, or delete it and its PersistentVolumeClaims."
 
 
-def plan_aborting(observed: Observation) -> Plan:
+def plan_canceling(observed: Observation) -> Plan:
     """Let the source accept writes again, and leave the target empty and without a fence."""
     unreadable = find_unreadable_object(observed)
     if observed.status.opened_at:
@@ -102,21 +102,23 @@ def plan_aborting(observed: Observation) -> Plan:
 
 
 def _finish(observed: Observation) -> Plan:
-    return enter("Aborted", cutover_allowed=not observed.migration.spec.cutover or None)
+    return enter("Canceled", cutover_allowed=not observed.migration.spec.cutover or None)
 
 
 def _keep_open_target(observed: Observation) -> Plan:
-    """Stop the abort, because someone has disarmed the fence of a target that has the copy.
+    """Stop the cancellation, because someone has disarmed the fence of a target that has the copy.
 
     Lifting the source's fence would let both clusters accept writes. A rollback would discard the target's new writes.
     """
     message = (
         f"Someone disarmed the alarm that blocked writes to EtcdCluster {observed.cluster_name} while the cutover was "
-        "being aborted. Both that cluster and the source may accept writes, and the operator changes neither. Decide "
+        "being canceled. Both that cluster and the source may accept writes, and the operator changes neither. Decide "
         "which one to keep, and stop the other."
     )
     cause = Finding(reason=MigrationReason.OPENED_BY_HAND, message=message)
-    return enter("Aborting", opened_at=observed.at, attempt=observed.attempt.model_copy(update={"abort": cause}))
+    return enter(
+        "Canceling", opened_at=observed.at, attempt=observed.attempt.model_copy(update={"cancellation": cause})
+    )
 
 
 def running_copy_pod(observed: Observation) -> Pod | None:
@@ -145,7 +147,7 @@ def _lift_source(observed: Observation) -> Plan | None:
     reports = observed.source_reports
     is_fence_absent = bool(reports) and all(observed.fence not in report.alarms for report in reports)
     if copy_pod is None and (is_fence_absent or _has_any_succeeded(pods)):
-        return enter("Aborting", attempt=attempt.model_copy(update={"lifted_at": observed.at}))
+        return enter("Canceling", attempt=attempt.model_copy(update={"lifted_at": observed.at}))
     if observed.is_namespace_terminating:
         return _lift_without_pod(observed)
     steps = delete_pods(observed, keep=(*pods[:1], *pods[-2:]))

@@ -1,4 +1,4 @@
-"""An aborted cutover ends with a writable source and an empty, open target."""
+"""A canceled cutover ends with a writable source and an empty, open target."""
 
 from collections.abc import Callable
 from typing import Any
@@ -32,7 +32,7 @@ def _delete_in_foreground(world: MigrationWorld) -> None:
     world.tick()
 
 
-#: Each interruption, and the reason for the abort. None means that it depends on the phase or cannot be read.
+#: Each interruption, and the reason for the cancellation. None means that it depends on the phase or cannot be read.
 INTERRUPTIONS: dict[str, tuple[Callable[[MigrationWorld], None], str | None]] = {
     "cancel": (lambda world: world.set_spec(cutover=False), "Canceled"),
     "delete": (lambda world: world.delete("EtcdMigration", "m"), None),
@@ -46,11 +46,11 @@ INTERRUPTIONS: dict[str, tuple[Callable[[MigrationWorld], None], str | None]] = 
 @pytest.mark.sampled(every=5)
 @pytest.mark.parametrize("phase", CANCELABLE[::-1])
 @pytest.mark.parametrize("interruption", INTERRUPTIONS)
-def test_interruption_aborts_the_cutover(interruption: str, phase: str) -> None:
+def test_interruption_cancels_the_cutover(interruption: str, phase: str) -> None:
     world = migration_in(phase, kubeadm=KUBEADM)
     interrupt, reason = INTERRUPTIONS[interruption]
     interrupt(world)
-    world.assert_aborted(reason)
+    world.assert_canceled(reason)
 
 
 @pytest.mark.sampled(every=7)
@@ -61,34 +61,34 @@ def test_cancel_at_any_point_of_the_restore(delay: int) -> None:
     for _ in range(delay):
         world.step_target()
     world.set_spec(cutover=False)
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 @pytest.mark.parametrize("fault", ["crash after", "fail after"])
-def test_abort_survives_a_fault_at_every_write(fault: Fault) -> None:
+def test_cancellation_survives_a_fault_at_every_write(fault: Fault) -> None:
     world = migration_in("Verifying", kubeadm=KUBEADM)
     world.fault = fault
     world.set_spec(cutover=False)
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash before", "fail before", "between"])
-def test_abort_survives_one_fault_at_any_write(fault: Fault) -> None:
+def test_cancellation_survives_one_fault_at_any_write(fault: Fault) -> None:
     world = migration_in("Verifying", kubeadm=KUBEADM)
     with sweep_writes(world.operator, fault, key=MIGRATION):
         world.set_spec(cutover=False)
-        world.assert_aborted("Canceled")
+        world.assert_canceled("Canceled")
 
 
 def test_second_attempt_after_a_rollback_completes() -> None:
     world = migration_in("Restoring", kubeadm=KUBEADM)
     first = world.status.attempt
     world.pods.finds_mismatch = True
-    world.assert_aborted("VerificationFailed")
+    world.assert_canceled("VerificationFailed")
     world.pods.finds_mismatch = False
     world.step(3600)
-    assert (world.status.phase, world.reconcile_migration()) == ("Aborted", [])
+    assert (world.status.phase, world.reconcile_migration()) == ("Canceled", [])
     world.set_spec(cutover=False)
     world.run_to("ReadyForCutover")
     world.set_spec(cutover=True)
@@ -100,18 +100,18 @@ def test_second_attempt_after_a_rollback_completes() -> None:
 @pytest.mark.parametrize(
     ("program", "reason"), [("migration-copy", "CopyFailed"), ("migration-verify", "VerificationFailed")]
 )
-def test_failing_pod_aborts_the_cutover(program: str, reason: str) -> None:
+def test_failing_pod_cancels_the_cutover(program: str, reason: str) -> None:
     world = migration_in("Copying")
     world.pods.failures = {program: 99, "migration-lift": 2}
-    world.assert_aborted(reason)
+    world.assert_canceled(reason)
 
 
 @pytest.mark.parametrize("phase", ["Restoring", "Verifying", "Switching"])
-def test_fence_that_was_lifted_by_hand_aborts_the_cutover(phase: str) -> None:
+def test_fence_that_was_lifted_by_hand_cancels_the_cutover(phase: str) -> None:
     world = migration_in(phase)
     world.stop_operator(40)
     world.source.fences.clear()
-    world.assert_aborted("FenceLifted")
+    world.assert_canceled("FenceLifted")
 
 
 def test_lift_is_repeated_until_a_lost_copy_pod_has_stopped() -> None:
@@ -124,9 +124,9 @@ def test_lift_is_repeated_until_a_lost_copy_pod_has_stopped() -> None:
     world.pods.run_step(uid)
     assert world.source.fences
     world.run_until(lambda: not world.source.fences, steps=15)
-    assert world.status.phase == "Aborting"
+    assert world.status.phase == "Canceling"
     world.pods.stalled.clear()
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 def test_lift_that_started_before_the_copy_pod_stopped_is_not_final() -> None:
@@ -139,28 +139,28 @@ def test_lift_that_started_before_the_copy_pod_stopped_is_not_final() -> None:
     world.pods.run_step(uid)
     world.pods.stalled.clear()
     world.tick()
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
-def test_force_deleted_copy_pod_does_not_fence_the_source_after_the_abort() -> None:
+def test_force_deleted_copy_pod_does_not_fence_the_source_after_the_cancellation() -> None:
     world = migration_in("Copying")
     world.reconcile_migration()
     (pod,) = world.pods_named("m-copy")
     world.store.remove(pod)
     world.set_spec(cutover=False)
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
     world.pods.run_deleted(pod)
     assert not world.source.fences
 
 
 @pytest.mark.parametrize("cause", ["failing pods", "hanging pods", "failing webhook"])
-def test_abort_that_cannot_lift_the_fence_is_degraded_and_backs_off(cause: str) -> None:
+def test_cancellation_that_cannot_lift_the_fence_is_degraded_and_backs_off(cause: str) -> None:
     world = migration_in("Restoring")
     world.source.is_reachable = False
     if cause == "failing webhook":
         world.operator.kube.denied["create Pod"] = Unavailable(status=500, reason="InternalError", message="webhook")
     world.set_spec(cutover=False)
-    world.run_to("Aborting")
+    world.run_to("Canceling")
     names = set()
     for step in range(60):
         world.reconcile_migration()
@@ -180,7 +180,7 @@ def test_abort_that_cannot_lift_the_fence_is_degraded_and_backs_off(cause: str) 
 def test_rejection_that_names_the_pod_does_not_change_the_status_on_every_retry() -> None:
     world = migration_in("Restoring")
     world.set_spec(cutover=False)
-    world.run_to("Aborting")
+    world.run_to("Canceling")
 
     async def reject(manifest: Manifest) -> Manifest:
         raise Forbidden(status=403, reason="Forbidden", message=f"pods {manifest['metadata']['name']} is forbidden")
@@ -205,11 +205,11 @@ def test_source_is_lifted_while_the_target_cannot_roll_back() -> None:
     world.set_spec(cutover=False)
     world.run_until(lambda: world.condition("SourceFenced")[0] == "False", steps=6)
     world.step()
-    assert (world.status.phase, world.condition("Degraded")) == ("Aborting", ("True", "TargetNotReset"))
+    assert (world.status.phase, world.condition("Degraded")) == ("Canceling", ("True", "TargetNotReset"))
     assert "Set its spec.paused to false." in (world.status.message or "")
     assert "PersistentVolumeClaims" not in (world.status.message or "")
     world.edit("EtcdCluster", "a", {"spec": {"paused": False}})
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 def test_refused_rollback_is_reported_and_can_be_retried() -> None:
@@ -226,7 +226,7 @@ def test_refused_rollback_is_reported_and_can_be_retried() -> None:
     world.operator.kube.denied.clear()
     world.edit("PersistentVolumeClaim", "data-a-0", {"metadata": {"annotations": old_data}})
     world.delete("EtcdRestore", world.status.restore or "")
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
 @pytest.mark.parametrize("cause", ["rejected pod", "unreachable source"])
@@ -242,7 +242,7 @@ def test_deletion_waits_and_shows_the_command_while_the_lift_fails(cause: str) -
     assert world.status.lift_fence_command == f"etcdctl {flags} alarm disarm"
     world.operator.kube.denied.clear()
     world.source.is_reachable = True
-    world.assert_aborted()
+    world.assert_canceled()
 
 
 @pytest.mark.parametrize(
@@ -254,44 +254,44 @@ def test_deletion_waits_and_shows_the_command_while_the_lift_fails(cause: str) -
         ("Restoring", "ApiServerBinding", "ControlPlaneNotReady"),
     ],
 )
-def test_deleted_object_aborts_the_cutover(phase: str, kind: str, reason: str) -> None:
+def test_deleted_object_cancels_the_cutover(phase: str, kind: str, reason: str) -> None:
     world = migration_in(phase, kubeadm=KUBEADM)
     for _ in range(1 if phase == "Copying" else 3):
         world.step()
     for raw in world.store.all(kind, {"externaletcd.io/migration": "m"}):
         world.delete(kind, raw["metadata"]["name"])
-    world.assert_aborted(reason)
+    world.assert_canceled(reason)
 
 
 def test_copy_is_rolled_back_after_its_restore_was_deleted() -> None:
     world = migration_in("Verifying")
     world.delete("EtcdRestore", world.status.restore or "")
     world.set_spec(cutover=False)
-    world.assert_aborted("Canceled")
+    world.assert_canceled("Canceled")
 
 
-def test_rejected_restore_aborts_at_once() -> None:
+def test_rejected_restore_cancels_at_once() -> None:
     world = migration_in("Preparing")
     world.operator.kube.denied["create EtcdRestore"] = Forbidden(status=403, reason="Forbidden", message="quota")
-    world.assert_aborted("RequestRejected")
+    world.assert_canceled("RequestRejected")
 
 
-def test_target_that_is_opened_before_it_has_the_copy_aborts_the_cutover() -> None:
+def test_target_that_is_opened_before_it_has_the_copy_cancels_the_cutover() -> None:
     world = migration_in("Copying")
     world.step()
     assert world.status.attempt is not None
     world.lift_fence(int(world.status.attempt.fence_id, 16))
-    world.assert_aborted("TargetChanged")
+    world.assert_canceled("TargetChanged")
 
 
-def test_copy_that_is_opened_during_an_abort_is_neither_rolled_back_nor_lifted() -> None:
+def test_copy_that_is_opened_during_a_cancellation_is_neither_rolled_back_nor_lifted() -> None:
     world = migration_in("Verifying")
     world.set_spec(cutover=False)
-    world.run_to("Aborting")
+    world.run_to("Canceling")
     assert world.status.attempt is not None
     world.is_opened_by_hand = True
     world.lift_fence(int(world.status.attempt.fence_id, 16))
-    world.run_to("Aborted")
+    world.run_to("Canceled")
     assert world.condition("Degraded") == ("True", "OpenedByHand")
     assert world.source.fences
     assert world.write()
@@ -306,7 +306,7 @@ def test_copy_that_is_opened_while_its_rollback_is_pending_keeps_the_source_fenc
     assert world.status.attempt is not None
     world.is_opened_by_hand = True
     world.lift_fence(int(world.status.attempt.fence_id, 16))
-    world.run_to("Aborted")
+    world.run_to("Canceled")
     assert world.condition("Degraded") == ("True", "OpenedByHand")
     assert world.source.fences
 
@@ -333,17 +333,17 @@ def test_copy_that_only_the_verify_pod_saw_open_is_kept(monkeypatch: pytest.Monk
 def test_no_command_is_offered_that_would_clear_another_fence() -> None:
     world = migration_in("Copying")
     world.source.fences.add(7)
-    world.run_to("Aborting")
+    world.run_to("Canceling")
     assert world.condition("Degraded") == ("True", "SourceAlarm")
     assert world.status.lift_fence_command is None
-    world.run_to("Aborted")
+    world.run_to("Canceled")
     assert world.source.fences == {7}
 
 
 def test_lift_command_includes_corrected_endpoints() -> None:
     world = migration_in("Restoring")
     world.set_spec(cutover=False)
-    world.run_to("Aborting")
+    world.run_to("Canceling")
     world.set_spec(source={"endpoints": ["https://192.0.2.9:2379"]})
     world.reconcile_migration()
     assert "https://192.0.2.9:2379" in (world.status.lift_fence_command or "")
@@ -380,5 +380,5 @@ def test_unreadable_object_does_not_prevent_the_lift(monkeypatch: pytest.MonkeyP
         for _ in range(8):
             world.reconcile_migration()
             world.tick()
-        assert (world.status.phase, world.source.fences) == ("Aborting", set())
-    world.assert_aborted(reason)
+        assert (world.status.phase, world.source.fences) == ("Canceling", set())
+    world.assert_canceled(reason)
