@@ -234,17 +234,22 @@ def test_proxy_overhead_calculation() -> None:
 
 
 def test_baseline_manifest_is_unchanged() -> None:
-    digest = hashlib.sha256(baseline.BASELINE_SCRIPT.read_bytes()).hexdigest()
-    assert digest == "a3df5af469e45c2900531b2d52a0966b5b2c206906a9d617177a44d84b7d46f0"
+    """The published results were measured with these objects. The Secrets have new keys each time."""
+    objects = [item for item in yaml.safe_load_all(baseline.baseline_manifest("x")) if item["kind"] != "Secret"]
+    digest = hashlib.sha256(json.dumps(objects, sort_keys=True).encode()).hexdigest()
+    assert digest == "79151e527fa6d88813e59682870c8bff20d5e4d6fce3e35b1d643178b239ead7"
 
 
 def test_benchmark_cluster_matches_baseline_resources() -> None:
-    golden, spec = baseline.BASELINE_SCRIPT.read_text(), baseline.etcd_cluster("x")["spec"]
-    assert f"replicas: {spec['members']}" in golden
-    assert f"requests: {{storage: {spec['storage']['size']}}}" in golden
-    assert f"storageClassName: {spec['storage']['storageClassName']}" in golden
-    requests_ = spec["resources"]["requests"]
-    assert f"requests: {{cpu: {requests_['cpu']}, memory: {requests_['memory']}}}" in golden
+    objects = yaml.safe_load_all(baseline.baseline_manifest("x"))
+    (stateful_set,) = (item["spec"] for item in objects if item["kind"] == "StatefulSet")
+    (container,) = stateful_set["template"]["spec"]["containers"]
+    (claim,) = stateful_set["volumeClaimTemplates"]
+    spec = baseline.etcd_cluster("x")["spec"]
+    assert stateful_set["replicas"] == spec["members"]
+    assert container["resources"] == spec["resources"]
+    assert claim["spec"]["resources"]["requests"]["storage"] == spec["storage"]["size"]
+    assert claim["spec"]["storageClassName"] == spec["storage"]["storageClassName"]
 
 
 METRICS = """\
