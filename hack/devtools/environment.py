@@ -99,7 +99,7 @@ def install_manifest(image: str, name: str = "install.yaml") -> str:
 def wait_for_discovery(cluster: kube.Cluster) -> None:
     """Poll until API discovery lists the operator's API group. Raises kube.Timeout.
 
-    kubectl depends on discovery, which cannot be watched and was observed to lag by seconds on a slow machine.
+    kubectl depends on discovery, which cannot be watched and can lag by seconds on a slow machine.
     """
     deadline = time.monotonic() + INSTALL_TIMEOUT_SECONDS
     while f'"{GROUP}"' not in cluster.request("GET", "/apis").text:

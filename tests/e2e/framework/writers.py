@@ -9,7 +9,7 @@ from e2e.framework.cluster import Etcd
 #: Longest time without an acknowledged write during a planned operation. It is scaled up on a CPU-starved machine:
 #: with sixty runnable processes on two cores, even the leader's heartbeats arrive a second late.
 MAX_WRITE_GAP_SECONDS = 10.0
-#: Time between writes to one pod. At 0.02 s, the writes took half of a two-core machine from the operation under test.
+#: Time between writes to one pod. More frequent writes would take CPU time from the operation under test.
 WRITE_INTERVAL_SECONDS = 0.1
 #: With fewer acknowledged writes, the load says nothing about the operation.
 MIN_WRITES = 20

@@ -107,13 +107,13 @@ def test_simulated_cluster_is_valid() -> None:
     assert (spec.members, spec.proxy.enabled) == (1, False)
 
 
-def test_plot_scales_to_a_missed_target_and_omits_unknown_values() -> None:
+def test_plot_scales_to_the_highest_value_and_omits_unknown_values() -> None:
     sizes = [
         {"clusters": 500, "cpu_percent": 15, "rss_mib": 200, "restart_s": None},
         {"clusters": 1000, "cpu_percent": 30, "rss_mib": None, "restart_s": None},
     ]
     lines = ElementTree.fromstring(plot.render(sizes)).findall(".//{*}polyline")
-    assert [line.get("points") for line in lines] == ["140,120 250,60", "140,120", ""]
+    assert [line.get("points") for line in lines] == ["140,120 250,60", "140,60", ""]
 
 
 @pytest.mark.parametrize("argument", ["--sizes=0", "--sizes=1,2", "--stuck=-1", "--members=2"])

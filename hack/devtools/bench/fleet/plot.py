@@ -13,17 +13,16 @@ BOTTOM = 180
 
 
 class Panel(NamedTuple):
-    """One result, and its target at a thousand clusters."""
+    """One result: its key in the report, and its title in the image."""
 
     key: str
     title: str
-    target: float
 
 
 PANELS = (
-    Panel("cpu_percent", "CPU (% of a core)", 10),
-    Panel("rss_mib", "Memory (MiB)", 400),
-    Panel("restart_s", "Restart (s)", 60),
+    Panel("cpu_percent", "CPU (% of a core)"),
+    Panel("rss_mib", "Memory (MiB)"),
+    Panel("restart_s", "Restart (s)"),
 )
 
 
@@ -45,7 +44,7 @@ def _draw_panel(panel: Panel, sizes: Sequence[Mapping[str, Any]]) -> list[str]:
     """Draw one result. A size at which it was not measured has no point."""
     values = {size["clusters"]: size[panel.key] for size in sizes if size[panel.key] is not None}
     most_clusters: int = max([1, *(size["clusters"] for size in sizes)])
-    highest: float = max([panel.target, *values.values()])
+    highest: float = max([1, *values.values()])
 
     def x(clusters: int) -> int:
         return round(LEFT + (RIGHT - LEFT) * clusters / most_clusters)
@@ -60,8 +59,6 @@ def _draw_panel(panel: Panel, sizes: Sequence[Mapping[str, Any]]) -> list[str]:
         f'<text x="{center}" y="{BOTTOM + 38}" fill="#475569">Clusters</text>',
         f'<path d="M{LEFT} {TOP}V{BOTTOM}H{RIGHT}" fill="none" stroke="#94a3b8"/>',
         f'<text x="{LEFT - 10}" y="{BOTTOM + 4}" fill="#475569">0</text>',
-        f'<path d="M{LEFT} {y(panel.target)}H{RIGHT}" stroke="#b45309" stroke-dasharray="5 4"/>',
-        f'<text x="{center + 20}" y="{y(panel.target) - 6}" fill="#b45309">Target: {panel.target}</text>',
         f'<polyline points="{points}" fill="none" stroke="#2563eb" stroke-width="2"/>',
     ]
     for clusters, value in values.items():
