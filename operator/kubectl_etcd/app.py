@@ -45,7 +45,14 @@ StoreFile = Annotated[Path | None, Option(metavar="FILE", help="YAML file with t
 Schedule = Annotated[
     str | None, Option(metavar="NAME", help="Read the store of this EtcdBackupSchedule. Default: the cluster's.")
 ]
-Force = Annotated[bool, Option("--force", help="Overwrite existing files.")]
+Overwrite = Annotated[bool, Option("--overwrite", help="Overwrite existing files.")]
+FromBackup = Annotated[
+    str | None, Option("--from", metavar="BACKUP", help="Backup to read. With --at, the backup to start from.")
+]
+At = Annotated[
+    str | None, Option(metavar="POINT", help='A time such as 2026-01-31T14:02:00Z or "15m ago", or a revision.')
+]
+Latest = Annotated[bool, Option("--latest", help="Read the newest data in the store, including the recorded writes.")]
 IdentitySecret = Annotated[
     str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
 ]
@@ -65,18 +72,21 @@ def _check_scope(name: str | None, all_namespaces: bool) -> None:
         raise BadParameter("Specify either NAME or --all-namespaces.")
 
 
+def _split_urls(values: list[str]) -> list[str]:
+    return [url.strip() for value in values for url in value.split(",") if url.strip()]
+
+
 def _data_options(
-    schedule: str | None, store: Path | None, backup: str | None, identity: str | None, *, flag: str, value: str | None
+    *, schedule: str | None, store: Path | None, backup: str | None, at: str | None, identity_secret: str | None
 ) -> DataOptions:
-    """Check the flags that select data. `flag` is the one that takes a time or a revision, and `value` its value."""
+    """Check the flags that select data."""
+    from etcd_operator.core.continuous.windows import Target
     from kubectl_etcd.model.restore_windows import parse_target
 
     if schedule and store:
         raise BadParameter("Specify either --schedule or --store.")
-    if backup and value == "latest":
-        raise BadParameter(f"With --from, {flag} must be a time or a revision. For the latest point, omit --from.")
     try:
-        target = parse_target(value or "latest", datetime.now(UTC), flag)
+        target = Target() if at is None else parse_target(at, datetime.now(UTC))
     except ValueError as error:
         raise BadParameter(str(error)) from None
     return DataOptions(
@@ -85,7 +95,7 @@ def _data_options(
         backup=backup,
         time=target.time,
         revision=target.revision,
-        identity_secret=identity,
+        identity_secret=identity_secret,
     )
 
 
@@ -170,7 +180,7 @@ def snapshot(
     name: Name,
     file: Annotated[Path, Argument(metavar="FILE", help="File to write.")],
     member: Annotated[str | None, Option(help="Member to read. Default: the one with the newest data.")] = None,
-    force: Force = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Download a snapshot to a local file.
 
@@ -178,7 +188,7 @@ def snapshot(
     """
     from kubectl_etcd.commands.snapshot import save_snapshot
 
-    save_snapshot(ctx.obj, name, file, member=member, force=force)
+    save_snapshot(ctx.obj, name, file, member=member, overwrite=overwrite)
 
 
 @command
@@ -233,8 +243,12 @@ def backups(
     name: OptionalName = None,
     schedule: Annotated[str | None, Option(metavar="NAME", help="List the store of this EtcdBackupSchedule.")] = None,
     store: StoreFile = None,
-    verify: Annotated[bool, Option("--verify", help="Download and verify all files in the store.")] = False,
-    image: Annotated[str | None, Option(help="The operator's image, which reads the store. Default: detected.")] = None,
+    verify: Annotated[
+        Literal["None", "Checksum"], Option(help="How to verify the store. Checksum downloads all its files.")
+    ] = "None",
+    operator_image: Annotated[
+        str | None, Option(metavar="IMAGE", help="The operator's image, which reads the store. Default: detected.")
+    ] = None,
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
@@ -252,9 +266,9 @@ def backups(
     if sum(map(bool, (schedule, store, all_namespaces))) > 1:
         raise BadParameter("Specify only one of --schedule, --store and --all-namespaces.")
     if place := read_place(ctx.obj, schedule, store):
-        list_stored_backups(ctx.obj, name, place, verify=verify, image=image, output=output)
-    elif verify or image:
-        raise BadParameter("--verify and --image require --schedule or --store.")
+        list_stored_backups(ctx.obj, name, place, verify=verify == "Checksum", image=operator_image, output=output)
+    elif verify == "Checksum" or operator_image:
+        raise BadParameter("--verify and --operator-image require --schedule or --store.")
     else:
         list_backups(ctx.obj, name, all_namespaces=all_namespaces, output=output)
 
@@ -263,18 +277,9 @@ def backups(
 def restore(
     ctx: Context,
     name: Name,
-    backup: Annotated[
-        str | None, Option("--from", metavar="BACKUP", help="Backup to restore. With --to, the backup to start from.")
-    ] = None,
-    latest: Annotated[
-        bool, Option("--latest", help="Restore the newest data in the store, including the recorded writes.")
-    ] = False,
-    to: Annotated[
-        str | None,
-        Option(
-            metavar="TARGET", help='Recover a time such as 2026-01-31T14:02:00Z or "15m ago", a revision, or latest.'
-        ),
-    ] = None,
+    backup: FromBackup = None,
+    at: At = None,
+    latest: Latest = False,
     schedule: Schedule = None,
     store: StoreFile = None,
     file: Annotated[
@@ -327,11 +332,11 @@ def restore(
     from kubectl_etcd.commands.restore import restore_data, roll_back
     from kubectl_etcd.commands.upload import restore_file
 
-    if sum(map(bool, (backup or to, latest, file, rollback))) != 1:
-        raise BadParameter("Specify exactly one of --from, --latest, --to, --from-file and --rollback.")
+    if sum(map(bool, (backup or at, latest, file, rollback))) != 1:
+        raise BadParameter("Specify exactly one of --from, --at, --latest, --from-file and --rollback.")
     if (schedule or store) and (file or rollback):
-        raise BadParameter("--schedule and --store require --from, --latest or --to.")
-    data = _data_options(schedule, store, backup, identity_secret, flag="--to", value=to)
+        raise BadParameter("--schedule and --store require --from, --at or --latest.")
+    data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
     if not file and (storage_class is not None or storage_size is not None):
@@ -383,13 +388,9 @@ def undelete(
             metavar="KEY", help="An application's keys at and below this path. For objects, the API server's prefix."
         ),
     ] = None,
-    backup: Annotated[
-        str | None, Option("--from", metavar="BACKUP", help="Backup to read. With --at, the backup to start from.")
-    ] = None,
-    at: Annotated[
-        str | None,
-        Option(metavar="TARGET", help='Read a time such as 2026-01-31T14:02:00Z or "10m ago", a revision, or latest.'),
-    ] = None,
+    backup: FromBackup = None,
+    at: At = None,
+    latest: Latest = False,
     schedule: Schedule = None,
     store: StoreFile = None,
     replace: Annotated[
@@ -409,7 +410,8 @@ def undelete(
     with what its deletion took along, except for what a controller creates again or would do harm with.
 
     Without --from and --at, the source is the moment before the named objects were deleted. That needs continuous
-    backup. Otherwise, it is the latest point in the store.
+    backup. Otherwise, it is the latest point in the store. A selection by --resource or --prefix alone names no object,
+    so it needs --from, --at or --latest.
 
     --replace returns one tenant to the backup. Stop that tenant's API servers first. A safety snapshot is taken.
     """
@@ -422,15 +424,20 @@ def undelete(
         raise BadParameter(str(error)) from None
     if replace and list(keys) != ["prefix"]:
         raise BadParameter("--replace requires --prefix, without objects, --kube-namespace or --resource.")
-    if not (backup or at or objects or (kube_namespace and not resource)):
-        raise BadParameter("Name the deleted objects, or specify --from or --at.")
+    names_objects = objects or (kube_namespace and not resource)
+    if not (names_objects or backup or at or latest):
+        raise BadParameter("Name the deleted objects, or specify --from, --at or --latest.")
+    if latest and (backup or at):
+        raise BadParameter("--latest cannot be combined with --from or --at.")
+    if latest and names_objects:
+        raise BadParameter("Omit --latest. Named objects are read from the latest point before their deletion.")
     undelete_keys(
         ctx.obj,
         name,
         ChangeOptions(wait, _seconds(timeout), dry_run, output, yes),
         keys=keys,
         mode="Replace" if replace else "Missing",
-        data=_data_options(schedule, store, backup, identity_secret, flag="--at", value=at),
+        data=_data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret),
         restore_name=restore_name,
     )
 
@@ -440,7 +447,7 @@ def recover(
     ctx: Context,
     name: Name,
     member: Annotated[
-        str | None, Option("--from", metavar="MEMBER", help="Source member. Default: the one with the newest data.")
+        str | None, Option(help="Member whose data to keep. Default: the one with the newest data.")
     ] = None,
     accept_data_loss: Annotated[
         bool, Option("--accept-data-loss", help="Continue even if another member may have newer data.")
@@ -500,7 +507,7 @@ def replace(
 def move_leader(
     ctx: Context,
     name: Name,
-    member: Annotated[str | None, Option("--to", help="The new leader. Default: a follower with a fast disk.")] = None,
+    member: Annotated[str | None, Option(help="The new leader. Default: a follower with a fast disk.")] = None,
 ) -> None:
     """Move the leadership to another member."""
     from kubectl_etcd.commands.members import move_leadership
@@ -512,9 +519,7 @@ def move_leader(
 def downgrade(
     ctx: Context,
     name: Name,
-    version: Annotated[
-        str | None, Option("--to", metavar="VERSION", help="A release of the previous minor version, such as 3.6.16.")
-    ] = None,
+    version: Annotated[str | None, Option(help="A release of the previous minor version, such as 3.6.16.")] = None,
     cancel: Annotated[bool, Option("--cancel", help="Return to the version from before the downgrade.")] = False,
     image: Annotated[
         str | None, Option(help="New spec.image.repository. Required if the current one has a tag or digest.")
@@ -532,7 +537,7 @@ def downgrade(
     from kubectl_etcd.commands.downgrade import cancel_downgrade, start_downgrade
 
     if bool(version) == cancel:
-        raise BadParameter("Specify exactly one of --to and --cancel.")
+        raise BadParameter("Specify exactly one of --version and --cancel.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if version:
         start_downgrade(ctx.obj, name, options, version=version, image=image)
@@ -644,11 +649,12 @@ def export(
     consumer: Annotated[Consumer, Option("--for", help="The tool that uses the files.")],
     directory: Annotated[Path | None, Option("--dir", help="Directory to write to. Default: NAME-etcd.")] = None,
     secret: Annotated[str | None, Option(help="Client Secret to export. Default: NAME-client.")] = None,
-    endpoint: Annotated[
-        list[str] | None, Option(metavar="URL", help="Client URL. Can be repeated. Default: the external addresses.")
+    endpoints: Annotated[
+        list[str] | None,
+        Option(metavar="URLS", help="Comma-separated client URLs. Can be repeated. Default: the external addresses."),
     ] = None,
     cluster_name: Annotated[str | None, Option(help="Name of the kind or Cluster API cluster. Default: NAME.")] = None,
-    force: Force = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Write certificates and configuration for a client.
 
@@ -662,9 +668,9 @@ def export(
         consumer,
         directory=directory or Path(f"{name}-etcd"),
         secret=secret,
-        endpoints=endpoint or [],
+        endpoints=_split_urls(endpoints or []),
         cluster_name=cluster_name or name,
-        force=force,
+        overwrite=overwrite,
     )
 
 
@@ -674,7 +680,7 @@ def report(
     name: Name,
     file: Annotated[Path | None, Option(help="Archive to write. Default: NAME-report-TIME.tar.gz.")] = None,
     operator_namespace: Annotated[str | None, Option(help="Namespace of the operator. Default: search all.")] = None,
-    force: Force = False,
+    overwrite: Overwrite = False,
 ) -> None:
     """Collect objects, events and logs in a support archive.
 
@@ -682,7 +688,7 @@ def report(
     """
     from kubectl_etcd.commands.report import write_report
 
-    write_report(ctx.obj, name, file=file, operator_namespace=operator_namespace, force=force)
+    write_report(ctx.obj, name, file=file, operator_namespace=operator_namespace, overwrite=overwrite)
 
 
 app.add_typer(migrate, name="migrate", help="Move a running etcd into an EtcdCluster.")
@@ -692,7 +698,7 @@ app.add_typer(migrate, name="migrate", help="Move a running etcd into an EtcdClu
 def migrate_start(
     ctx: Context,
     migration: Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration to create.")],
-    target: Annotated[str, Option("--to", metavar="CLUSTER", help="The empty EtcdCluster that receives the data.")],
+    target: Annotated[str, Option(metavar="CLUSTER", help="The empty EtcdCluster that receives the data.")],
     endpoints: Annotated[
         list[str], Option(metavar="URLS", help="Comma-separated client URLs of the source's members. Can be repeated.")
     ],
@@ -730,7 +736,7 @@ def migrate_start(
 
     try:
         source = SourceOptions(
-            endpoints=[url.strip() for value in endpoints for url in value.split(",") if url.strip()],
+            endpoints=_split_urls(endpoints),
             cacert=cacert,
             cert=cert,
             key=key,

@@ -20,18 +20,18 @@ from etcd_operator.core.snapshot.formats import unpack_database
 from kubectl_etcd.errors import CommandError
 
 
-def check_target(path: Path, *, force: bool) -> None:
-    """Raise `CommandError` unless the path is unused, or is a regular file that `force` allows to overwrite."""
+def check_target(path: Path, *, overwrite: bool) -> None:
+    """Raise `CommandError` unless the path is unused, or is a regular file and `overwrite` is set."""
     if str(path) == "-" or path.is_symlink() or (path.exists() and not path.is_file()):
         raise CommandError(f"{path} is not a regular file. Specify a file name.")
-    if path.exists() and not force:
-        raise CommandError(f"{path} already exists. Pass --force to overwrite it.")
+    if path.exists() and not overwrite:
+        raise CommandError(f"{path} already exists. Pass --overwrite to replace it.")
 
 
 @contextmanager
-def private_file(path: Path, *, force: bool) -> Iterator[BinaryIO]:
+def private_file(path: Path, *, overwrite: bool) -> Iterator[BinaryIO]:
     """Yield a file with mode 0600 that appears at `path` only if the block succeeds."""
-    check_target(path, force=force)
+    check_target(path, overwrite=overwrite)
     try:
         descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.", suffix=".part")
     except OSError as error:

@@ -167,7 +167,7 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
     before = stored(kubectl)
     for line, change in [
         ("restore a --from b", "backupRef"),
-        ("recover a --from a-2", "forceFrom: a-2"),
+        ("recover a --member a-2", "forceFrom: a-2"),
         ("rotate-ca a --ca peer", ROTATE_PEER),
     ]:
         refused = plugin.try_run(*line.split(), stdin="a\n")
@@ -183,9 +183,9 @@ def test_downgrade_is_requested_and_canceled(plugin: Plugin, kubectl: Kubectl) -
         spec = json.loads(stored(kubectl))["items"][0]["spec"]
         return spec["version"], spec.get("allowDowngradeTo")
 
-    assert "Pass --yes" in plugin.try_run("downgrade", "a", "--to", "3.6.16").stderr
+    assert "Pass --yes" in plugin.try_run("downgrade", "a", "--version", "3.6.16").stderr
     assert requested() == ("3.7.3", None)
-    plugin.run("downgrade", "a", "--to", "3.6.16", "--yes")
+    plugin.run("downgrade", "a", "--version", "3.6.16", "--yes")
     assert requested() == ("3.6.16", "3.6")
     plugin.run("downgrade", "a", "--cancel")
     assert requested() == ("3.7.3", None)
@@ -221,7 +221,7 @@ def test_wait_does_not_trust_a_status_from_before_the_request(plugin: Plugin, li
 @pytest.mark.slow
 def test_rejected_recovery_is_withdrawn(plugin: Plugin, kubectl: Kubectl) -> None:
     set_status(kubectl, "etcdcluster/a", lost_quorum_status())
-    with running(plugin, "recover", "a", "--from", "a-2", "--yes", "--wait", "--timeout", "2m") as output:
+    with running(plugin, "recover", "a", "--member", "a-2", "--yes", "--wait", "--timeout", "2m") as output:
         assert any("recovery requested" in line for line in output)
         assert "forceFrom" in stored(kubectl)
         rejection = condition("Progressing", "RecoveryRejected", "Member a-0 may have newer data.")
@@ -248,7 +248,7 @@ def test_kubectl_completes_cluster_names(plugin: Plugin) -> None:
 def test_kubeadm_accepts_the_export(plugin: Plugin, kubectl: Kubectl, tmp_path: Path) -> None:
     keys = [f"--from-literal={key}={key}" for key in ("ca.crt", "tls.crt", "tls.key", "endpoints")]
     kubectl.ok("create", "secret", "generic", "a-client", *keys)
-    plugin.run("export", "a", "--for", "kubeadm", "--endpoint", "https://192.0.2.1:2379", "--dir", tmp_path)
+    plugin.run("export", "a", "--for", "kubeadm", "--endpoints", "https://192.0.2.1:2379", "--dir", tmp_path)
     key = tmp_path / "pki" / "apiserver-etcd-client.key"
     assert (key.read_text(), key.stat().st_mode & 0o777) == ("tls.key", 0o600)
     config = tmp_path / "kubeadm-config.yaml"

@@ -19,7 +19,7 @@ from support.plugin import attempt, ready_migration_status
 __all__ = ["kubectl", "plugin"]
 pytestmark = pytest.mark.slow
 
-START = ("migrate", "start", "m", "--to", "a", "--endpoints", "https://192.0.2.1:2379,https://192.0.2.2:2379")
+START = ("migrate", "start", "m", "--target", "a", "--endpoints", "https://192.0.2.1:2379,https://192.0.2.2:2379")
 LIFT_COMMAND = "etcdctl alarm disarm"
 
 

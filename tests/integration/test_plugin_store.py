@@ -164,7 +164,7 @@ def test_stored_backups_are_listed_and_verified(plugin: Plugin, kubectl: Kubectl
     assert monday.split()[:3] == ["monday", f"{plugin.namespace}/a", "3.7.3"]
     assert friday.endswith("Latest")
     next((tmp_path / "backups").glob("monday.*.zst")).write_bytes(b"damaged")
-    result = plugin.try_run("backups", "--store", store, "--verify")
+    result = plugin.try_run("backups", "--store", store, "--verify=Checksum")
     assert (result.returncode, "cannot be decompressed" in result.stdout) == (1, True)
     assert "1 of 2 backups cannot be restored" in result.stderr
     assert kubectl.ok("get", "pods,networkpolicies", "-o", "name") == ""
@@ -194,7 +194,7 @@ def test_image_comes_only_from_a_pod_that_is_authorized_as_the_operator(
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels}, "spec": spec}
         kubectl.ok("create", "-f", "-", stdin=pod)
     kubectl.ok("label", "pod", "operator", "app.kubernetes.io/name=other", "--overwrite")
-    assert_one_line_error(plugin.try_run("backups", "--store", store), "Pass it with --image")
+    assert_one_line_error(plugin.try_run("backups", "--store", store), "Pass it with --operator-image")
 
     kubectl.ok("label", "pod", "operator", f"app.kubernetes.io/name={MANAGER}", "--overwrite")
     kubectl.ok("create", "rolebinding", "operator", "--role=any", f"--serviceaccount={plugin.namespace}:operator")

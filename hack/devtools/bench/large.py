@@ -96,7 +96,7 @@ def measure(cluster: kube.Cluster, *, gib: float) -> Report:
         lost = writers.find_lost_keys() | asyncio.run(_find_changed(run.member(), checksums))
         revision = asyncio.run(_status(run.member())).revision
         with run.writers() as later_writers, run.operation("restore", later_writers):
-            run.plugin("restore", NAME, f"--to={revision}", "--no-safety-snapshot", "--yes")
+            run.plugin("restore", NAME, f"--at={revision}", "--no-safety-snapshot", "--yes")
         lost |= writers.find_lost_keys() | asyncio.run(_find_changed(run.member(), checksums))
     report.lost = len(lost)
     return report

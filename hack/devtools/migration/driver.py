@@ -57,7 +57,7 @@ class Migration:
 
     def start(self, *source_arguments: str | Path, stdin: str = "", exit_code: int = 0) -> kube.Manifest:
         """Create the migration, and return its status after the preflight checks."""
-        self.run("start", "--to", self.target, *source_arguments, stdin=stdin, exit_code=exit_code)
+        self.run("start", "--target", self.target, *source_arguments, stdin=stdin, exit_code=exit_code)
         return self.status()
 
     @contextmanager

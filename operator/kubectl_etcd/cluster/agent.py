@@ -23,7 +23,7 @@ def find_agent(kubectl: Kubectl) -> AgentStatus:
     containers = (container for pod in _operator_pods(kubectl) for container in pod["spec"]["containers"])
     agents = {_agent_of(container) for container in containers if container["name"] == "operator"}
     if len(agents) != 1:
-        raise CommandError("The image of the operator is unknown. Pass it with --image.")
+        raise CommandError("The image of the operator is unknown. Pass it with --operator-image.")
     return agents.pop()
 
 

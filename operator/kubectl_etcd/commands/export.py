@@ -27,7 +27,7 @@ def export_access(
     secret: str | None,
     endpoints: Sequence[str],
     cluster_name: str,
-    force: bool,
+    overwrite: bool,
 ) -> None:
     cluster = objects.get(kubectl, EtcdCluster, name)
     secret = secret or names_of(cluster).client_access
@@ -37,10 +37,10 @@ def export_access(
     files = {directory / path: content for path, content in export.files.items()}
     # Check all files first, so that a new certificate never ends up next to an old key.
     for path in files:
-        check_target(path, force=force)
+        check_target(path, overwrite=overwrite)
     for path, content in files.items():
         path.parent.mkdir(parents=True, exist_ok=True)
-        with private_file(path, force=force) as file:
+        with private_file(path, overwrite=overwrite) as file:
             file.write(content)
         print(f"Wrote {path}")
     print(export.instructions, flush=True)

@@ -32,7 +32,7 @@ def recover_quorum(
         reports = member_reports(kubectl, cluster)
     except CommandError as error:
         if not member:
-            advice = "Choose a member with --from and add --accept-data-loss, or restore a backup."
+            advice = "Choose a member with --member and add --accept-data-loss, or restore a backup."
             if command := advised_recovery(cluster):
                 advice = f"The status advises 'kubectl {command}', and says what may be lost."
             raise CommandError(sentences(str(error), advice)) from None

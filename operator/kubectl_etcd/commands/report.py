@@ -93,13 +93,13 @@ class _Archive:
 
 
 def write_report(
-    kubectl: Kubectl, name: str, *, file: Path | None, operator_namespace: str | None, force: bool
+    kubectl: Kubectl, name: str, *, file: Path | None, operator_namespace: str | None, overwrite: bool
 ) -> None:
     cluster = KubeObject(objects.get_manifest(kubectl, EtcdCluster, name))
     namespaces = sorted({cluster.namespace, *cluster.spec.get("bindingNamespaces", ())})
     root = f"{name}-report-{datetime.now(UTC):%Y%m%d-%H%M%S}"
     path = file or Path(f"{root}.tar.gz")
-    with private_file(path, force=force) as target, tarfile.open(f"{root}.tar", "w:gz", target) as tar:
+    with private_file(path, overwrite=overwrite) as target, tarfile.open(f"{root}.tar", "w:gz", target) as tar:
         archive = _Archive(kubectl, tar, root)
         terminal.note("Collecting objects and events.")
         _add_resources(archive, cluster, namespaces)

@@ -25,8 +25,8 @@ _NO_QUORUM_HINT = (
 )
 
 
-def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None, force: bool) -> None:
-    with private_file(path, force=force) as file:
+def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None, overwrite: bool) -> None:
+    with private_file(path, overwrite=overwrite) as file:
         cluster = objects.get(kubectl, EtcdCluster, name)
         try:
             reports = member_reports(kubectl, cluster, member)

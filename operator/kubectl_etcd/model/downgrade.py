@@ -21,7 +21,7 @@ def start_patch(cluster: EtcdCluster, version: str, image: str | None) -> Manife
     if not is_previous or version_number(version) < version_number(minimum):
         raise CommandError(
             f"etcd {running} can be downgraded only to a {minor(minimum)} release, {minimum} or later. "
-            f"Use --to {recommended}."
+            f"Use --version {recommended}."
         )
     return _patch(cluster, version, image, consent=minor(version))
 

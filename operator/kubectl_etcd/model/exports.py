@@ -36,7 +36,7 @@ def choose_endpoints(cluster: EtcdCluster, consumer: Consumer, given: Sequence[s
     """Return the client URLs to export. Raises `CommandError` if the consumer could not use any."""
     prefix = "https://" if has_client_tls(cluster) else "http://"
     if not all(url.startswith(prefix) for url in given):
-        raise CommandError(f"Each --endpoint of this cluster must start with {prefix}.")
+        raise CommandError(f"Each URL in --endpoints must start with {prefix}.")
     endpoints = cluster.status.endpoints
     proxies = endpoints.external if endpoints else None
     members = [member.external for member in cluster.status.members if member.external]
@@ -46,7 +46,7 @@ def choose_endpoints(cluster: EtcdCluster, consumer: Consumer, given: Sequence[s
         return [endpoints.client]
     raise CommandError(
         f"EtcdCluster {cluster.metadata.name} has no address outside its Kubernetes cluster. "
-        "Set spec.proxy.service.type to NodePort or LoadBalancer, or pass --endpoint."
+        "Set spec.proxy.service.type to NodePort or LoadBalancer, or pass --endpoints."
     )
 
 

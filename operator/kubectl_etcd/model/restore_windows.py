@@ -1,4 +1,4 @@
-"""Parses the target of `restore --to`, and draws the restore windows."""
+"""Parses the value of `--at`, and draws the restore windows."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -21,10 +21,8 @@ _AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)?
 Windows = Mapping[str, Sequence[RestoreWindow]]
 
 
-def parse_target(text: str, now: datetime, flag: str = "--to") -> Target:
-    """Parse the value of the flag. Raises ValueError."""
-    if text == "latest":
-        return Target()
+def parse_target(text: str, now: datetime) -> Target:
+    """Parse the value of --at. Raises ValueError."""
     if re.fullmatch("[1-9][0-9]{0,14}", text):
         return Target(revision=int(text))
     if (match := _AGO.fullmatch(text)) and any(match.groups()):
@@ -34,11 +32,9 @@ def parse_target(text: str, now: datetime, flag: str = "--to") -> Target:
     try:
         time = datetime.fromisoformat(text.replace(" UTC", "Z"))
     except ValueError:
-        raise ValueError(
-            f'{flag} must be a time such as 2026-01-31T14:02:00Z or "15m ago", a revision, or latest.'
-        ) from None
+        raise ValueError('--at must be a time such as 2026-01-31T14:02:00Z or "15m ago", or a revision.') from None
     if time.tzinfo is None:
-        raise ValueError(f"The time in {flag} has no time zone. Append Z for UTC, or an offset such as +01:00.")
+        raise ValueError("The time in --at has no time zone. Append Z for UTC, or an offset such as +01:00.")
     return Target(time=time.astimezone(now.tzinfo).replace(microsecond=0))
 
 

@@ -178,7 +178,7 @@ def preview_point(catalog: Catalog, query: Query, place: Place, cluster: EtcdClu
         raise CommandError(
             f"Backup {base.name} is from {base.cluster_key}, and unrelated to the data of EtcdCluster "
             f"{cluster.metadata.name}. Check the store's prefix or path. To use that data, run "
-            f"`{query.command} --from {base.name} --to {point.revision or timestamp(point.time)}`."
+            f"`{query.command} --from {base.name} --at {point.revision or timestamp(point.time)}`."
         )
     return point
 

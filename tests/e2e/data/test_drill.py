@@ -172,7 +172,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
     with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
         destroy_volumes(etcd, "a-0", "a-1")
-        etcd.wait_condition("QuorumLost", "kubectl etcd recover a --from a-2", timeout=60)
+        etcd.wait_condition("QuorumLost", "kubectl etcd recover a --member a-2", timeout=60)
         lists = informer.lists
         etcd.patch({"spec": {"recovery": {"forceFrom": "a-2", "acceptDataLoss": True}}})
         etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
@@ -249,7 +249,7 @@ def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd:
             informer.wait(lambda names: not names, timeout=60)
         assert "Restorable" in plugin.run("backups", "a")
 
-        plugin.run("restore", "a", "--to", timestamp(target), "--name=undo", "--yes", "--wait")
+        plugin.run("restore", "a", "--at", timestamp(target), "--name=undo", "--yes", "--wait")
         informer.wait(lambda names: names == everything, timeout=60)
     restored = {item["metadata"]["name"] for item in send_request(hosted, "GET", LOAD)["items"]} & acknowledged.keys()
     margin = timedelta(seconds=1)

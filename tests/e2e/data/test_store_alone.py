@@ -42,7 +42,7 @@ def test_backups_are_listed_verified_and_restored_from_the_store_alone(
         plugin = Plugin(etcd.cluster.kubeconfig, namespace)
         limit_cpu(new)
         apply_s3_secrets(new, s3)
-        *_, monday, friday = plugin.run("backups", "--store", file, "--verify").splitlines()
+        *_, monday, friday = plugin.run("backups", "--store", file, "--verify=Checksum").splitlines()
         assert (monday.split()[0], monday.endswith(" Verified"), friday.endswith("Latest, Verified")) == (
             "monday",
             True,
@@ -61,7 +61,7 @@ def test_backups_are_listed_verified_and_restored_from_the_store_alone(
             path for name, path in stored_files(s3).items() if name.startswith("friday.") and name.endswith(".zst")
         )
         data.write_bytes(data.read_bytes()[:-9])
-        result = plugin.try_run("backups", "--store", file, "--verify")
+        result = plugin.try_run("backups", "--store", file, "--verify=Checksum")
         assert result.returncode == 1
         assert "1 of 2 backups cannot be restored" in result.stderr
 

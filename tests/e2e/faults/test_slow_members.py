@@ -42,7 +42,7 @@ def test_slow_leader_loses_its_role_and_its_clients_until_it_gets_a_new_volume(e
 
         plugin.run("replace", slow, "--yes", "--wait")
         wait_members(etcd, 3)
-        plugin.run("move-leader", "a", "--to", slow)
+        plugin.run("move-leader", "a", "--member", slow)
         etcd.wait_status(lambda status: status.get("leader") == slow, what=f"{slow} leads")
     writers.check()
     assert {name for name, member_id in etcd.member_ids().items() if member_id != before[name]} == {slow}

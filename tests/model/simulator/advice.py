@@ -10,7 +10,7 @@ _VERBS = (
 )
 #: A sentence or a clause that tells the user to change something.
 _NEXT_STEP = re.compile(rf"(?:^|[.,;] (?:and |or |then )?)(?:{_VERBS})\b", re.IGNORECASE | re.MULTILINE)
-_RECOVER_COMMAND = re.compile(r"'kubectl etcd recover \S+ --from (\S+)( --accept-data-loss)? -n \S+'")
+_RECOVER_COMMAND = re.compile(r"'kubectl etcd recover \S+ --member (\S+)( --accept-data-loss)? -n \S+'")
 
 
 def messages_of(raw: Manifest) -> str:

@@ -50,14 +50,18 @@ def test_completion(line: str, expected: list[str]) -> None:
     "flags",
     [
         "--latest --from=b",
-        "--latest --to=7",
-        "--from=b --to=latest",
+        "--latest --at=7",
         "--latest --schedule=s --store=f",
         "--rollback --schedule=s",
     ],
 )
 def test_contradictory_source_is_a_usage_error(flags: str) -> None:
     assert CliRunner().invoke(app, ["restore", "a", *flags.split()]).exit_code == 2
+
+
+@pytest.mark.parametrize("flags", ["--prefix=/a", "--prefix=/a --latest --at=7", "namespace/shop --latest"])
+def test_unclear_point_of_an_undelete_is_a_usage_error(flags: str) -> None:
+    assert CliRunner().invoke(app, ["undelete", "a", *flags.split()]).exit_code == 2
 
 
 def test_help_loads_no_slow_library() -> None:

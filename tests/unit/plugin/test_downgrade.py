@@ -21,7 +21,7 @@ def test_version_and_consent_are_set_together() -> None:
 
 @pytest.mark.parametrize("version", ["3.6", "v3.6.16", "3.6.10", "3.5.35", "3.7.1"])
 def test_other_targets_are_refused(version: str) -> None:
-    with pytest.raises(CommandError, match=r"Use --to 3\.6\.16"):
+    with pytest.raises(CommandError, match=r"Use --version 3\.6\.16"):
         start_patch(running("3.7.3"), version, None)
 
 

@@ -33,7 +33,7 @@ async def save(path: Path, data: bytes, *, block_bytes: int = 100, stall: bool =
         if stall:
             await asyncio.Event().wait()
 
-    with private_file(path, force=True) as file:
+    with private_file(path, overwrite=True) as file:
         await download(blocks(), file, stall_seconds=0.01)
 
 
@@ -60,10 +60,10 @@ def test_failed_download_keeps_the_previous_file(tmp_path: Path, data: bytes, st
 
 
 def test_only_regular_files_are_overwritten_and_only_with_force() -> None:
-    with pytest.raises(CommandError, match="--force"):
-        check_target(Path(__file__), force=False)
+    with pytest.raises(CommandError, match="--overwrite"):
+        check_target(Path(__file__), overwrite=False)
     with pytest.raises(CommandError, match="not a regular file"):
-        check_target(Path("/dev/null"), force=True)
+        check_target(Path("/dev/null"), overwrite=True)
 
 
 def test_cluster_api_secrets() -> None:

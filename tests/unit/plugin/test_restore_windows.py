@@ -1,4 +1,4 @@
-"""The target of `restore --to`, and the timeline in `backups`."""
+"""The target of `restore --at`, and the timeline in `backups`."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -24,16 +24,15 @@ WINDOWS = (
         ("2026-01-31T15:00:00+01:00", Target(time=NOW)),
         ("2026-01-31 14:00:00 UTC", Target(time=NOW)),
         ("1234", Target(revision=1234)),
-        ("latest", Target()),
     ],
 )
 def test_target_is_parsed(text: str, expected: Target) -> None:
     assert parse_target(text, NOW) == expected
 
 
-@pytest.mark.parametrize("text", ["15m", " ago", "15 ago", "0", "2026-01-31T14:00:00", "yesterday"])
+@pytest.mark.parametrize("text", ["15m", " ago", "15 ago", "0", "2026-01-31T14:00:00", "yesterday", "latest", ""])
 def test_ambiguous_target_is_rejected(text: str) -> None:
-    with pytest.raises(ValueError, match="--to"):
+    with pytest.raises(ValueError, match="--at"):
         parse_target(text, NOW)
 
 

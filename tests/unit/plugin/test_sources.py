@@ -129,8 +129,8 @@ def test_refusal_has_a_line_for_each_history_until_one_is_accepted() -> None:
     with pytest.raises(CommandError) as raised:
         preview(found)
     _, old, new = break_after_commands(str(raised.value)).splitlines()
-    assert old.endswith(f"`{COMMAND} --schedule s --from s-20291231-1200 --to 140`.")
-    assert new.endswith(f"`{COMMAND} --schedule s --from new --to 100`.")
+    assert old.endswith(f"`{COMMAND} --schedule s --from s-20291231-1200 --at 140`.")
+    assert new.endswith(f"`{COMMAND} --schedule s --from new --at 100`.")
     annotated = backup("new", age=0, clusterID="e2")
     metadata = annotated.metadata.model_copy(update={"annotations": {ACCEPT_DATA: "e2"}})
     point = preview(found, objects=inventory(annotated.model_copy(update={"metadata": metadata})))
@@ -140,7 +140,7 @@ def test_refusal_has_a_line_for_each_history_until_one_is_accepted() -> None:
 
 def test_data_of_another_cluster_must_be_named() -> None:
     found, place = Catalog(backups=(stored("b", cluster="z"),)), Place(store=PLACE.store, flags=("--store", "my file"))
-    with pytest.raises(CommandError, match="--store 'my file' --from b --to 100`"):
+    with pytest.raises(CommandError, match="--store 'my file' --from b --at 100`"):
         preview(found, place=place)
     assert isinstance(preview(found, place=place, name="b", target=Target(revision=100)), Point)
 

@@ -162,7 +162,7 @@ def test_restore_is_suggested_although_the_etcdbackups_were_lost() -> None:
 
 @pytest.mark.parametrize("last_member", ["HealthCheckFailed", "NoLeader"])
 def test_quorum_loss_repeats_the_recovery_that_the_operator_advises(last_member: str) -> None:
-    command = "kubectl etcd recover a --from a-2 --accept-data-loss"
+    command = "kubectl etcd recover a --member a-2 --accept-data-loss"
     lost = cluster(**lost_quorum_status(last_member) | {"message": f"Run '{command} -n team'."})
     commands = [step.command for step in next_steps(replace(HEALTHY, cluster=lost))]
     assert [line for line in commands if " recover " in line] == [f"{command} --wait -n team --context=prod"]

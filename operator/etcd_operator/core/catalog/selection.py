@@ -192,7 +192,7 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
         return f"{facts}: no usable backup."
     facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
     if query.command:
-        return f"{facts}: `{query.command} --from {candidate.name} --to {candidate.revision}`."
+        return f"{facts}: `{query.command} --from {candidate.name} --at {candidate.revision}`."
     return f"{facts}: from.name {candidate.name} and from.revision {candidate.revision}."
 
 

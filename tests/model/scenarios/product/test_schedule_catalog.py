@@ -103,7 +103,7 @@ def store_backup_of_drill(world: Simulation, source: BackupManifest) -> str:
 
 def printed_source(world: Simulation) -> Manifest:
     """Return the source of the restore command in the schedule's message."""
-    match = re.search(r"`kubectl etcd restore -n ns a --schedule a-auto --from (\S+) --to (\d+)`", message(world))
+    match = re.search(r"`kubectl etcd restore -n ns a --schedule a-auto --from (\S+) --at (\d+)`", message(world))
     assert match, message(world)
     return {**FROM_SCHEDULE, "name": match[1], "revision": int(match[2])}
 

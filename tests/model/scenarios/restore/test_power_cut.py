@@ -56,7 +56,7 @@ def test_status_names_the_only_member_with_data(world: World, members: int, inta
     start(world, members)
     cut_power(world, set(range(members)) - {intact}, damage)
     message = advice(world)
-    assert f"'kubectl etcd recover a --from a-{intact} --accept-data-loss -n ns'" in message
+    assert f"'kubectl etcd recover a --member a-{intact} --accept-data-loss -n ns'" in message
     assert f"It is unknown whether a-{intact} has all acknowledged writes" in message
     assert_advice_keeps_all_writes(world)
 
@@ -108,7 +108,7 @@ def test_member_that_runs_is_preferred_to_one_that_is_down(world: World) -> None
     cut_power(world, [0, 1, 2])
     world.deny_access("a-3")
     message = advice(world)
-    assert "--from a-4" in message
+    assert "--member a-4" in message
     assert "It is unknown which of a-3, a-4 has the newest data" in message
 
 

@@ -17,7 +17,7 @@ from model.simulator.product.world import ProductWorld, cluster_of
 
 #: Members start this soon after the operator has dated their cutover, unless a fault delays them.
 _CUTOVER_TIME = timedelta(seconds=5)
-_CANDIDATE = re.compile(r"--from (\S+) --to (\d+)|from\.name (\S+) and from\.revision (\d+)")
+_CANDIDATE = re.compile(r"--from (\S+) --at (\d+)|from\.name (\S+) and from\.revision (\d+)")
 #: A refusal says this if it had no room for all candidates.
 _MORE_CANDIDATES = re.compile(r"To see \d+ more")
 

@@ -105,7 +105,7 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
     reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
     assert "Pod a-0 is missing." in message
-    assert "run 'kubectl etcd recover a --from a-2 -n ns'" in message
+    assert "run 'kubectl etcd recover a --member a-2 -n ns'" in message
     assert "loses writes after revision 50 that did not reach a-2" in message
     quorum_lost = reported_status(observed).quorum_lost
     assert quorum_lost is not None
