@@ -1,54 +1,47 @@
-# A cluster for a busy kube-apiserver: five members with fast volumes, spread evenly across nodes.
-# Run `kubectl explain etcdcluster.spec` to see all fields.
+# Three members in three zones, for a database of up to 2.7 GiB, with continuous backup to S3.
+# It needs the StorageClass fast, and the Secret backup-credentials with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 apiVersion: externaletcd.io/v1alpha1
 kind: EtcdCluster
 metadata:
-  name: tenant-a
-  labels:
-    team: platform
+  name: sample
 spec:
-  members: 5                  # Tolerates two failures.
+  members: 3
   version: "3.7.3"
   storage:
-    size: 32Gi                # Holds two copies of the database, snapshots and the write-ahead log.
-    storageClassName: fast    # Prefer local SSDs.
-    deletionPolicy: Retain    # Keep the volumes when the EtcdCluster is deleted.
-  resources:
-    requests:
-      cpu: "2"
-      memory: 8Gi
-    limits:
-      memory: 8Gi             # Set no CPU limit: throttling can cause leader elections.
+    storageClassName: fast
+    size: 16Gi
   options:
-    quotaBackendBytes: 8Gi
-    heartbeatInterval: 100ms
-    electionTimeout: 1s
-    extra:                    # Keys of the etcd configuration file.
-      max-request-bytes: 3145728
-  tls:
-    client:
-      extraSANs:              # Names that external clients connect to.
-        - etcd.tenant-a.example.com
-    certificateDuration: 2160h
-    renewBefore: 720h
+    quotaBackendBytes: 4Gi
+  resources:
+    requests: {cpu: "2", memory: 8Gi}
+    limits: {memory: 8Gi}           # A CPU limit can cause leader elections.
   podTemplate:
-    metadata:
-      annotations:
-        example.com/scrape: "true"
     spec:
-      priorityClassName: system-cluster-critical
-      nodeSelector:
-        node.example.com/pool: etcd
-      tolerations:
-        - key: node.example.com/pool
-          operator: Equal
-          value: etcd
-          effect: NoSchedule
-      topologySpreadConstraints:   # Require spreading. By default, it is only preferred.
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
+      topologySpreadConstraints:    # By default, separate zones are only preferred.
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          minDomains: 3
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: etcd
-              externaletcd.io/cluster: tenant-a
+              externaletcd.io/cluster: sample   # The name of this EtcdCluster.
+---
+apiVersion: externaletcd.io/v1alpha1
+kind: EtcdBackupSchedule
+metadata:
+  name: sample
+spec:
+  clusterRef: {name: sample}
+  schedule: "@hourly"
+  continuous:
+    enabled: true                   # Also stores the writes between two backups.
+  retention:                        # A backup is deleted only if it exceeds both limits.
+    keepLast: 24
+    maxAge: 168h
+  store:
+    s3:
+      bucket: etcd-backups
+      prefix: sample/               # Use a separate prefix for each EtcdCluster.
+      region: eu-central-1
+      credentialsRef: {name: backup-credentials}

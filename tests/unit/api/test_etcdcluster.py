@@ -140,7 +140,7 @@ def test_spec_round_trips() -> None:
 
 @pytest.mark.parametrize("sample", sorted(SAMPLES.glob("etcdcluster-*.yaml")), ids=lambda path: path.stem)
 def test_the_samples_can_be_read(sample: Path) -> None:
-    manifest = yaml.safe_load(sample.read_text())
+    (manifest,) = (item for item in yaml.safe_load_all(sample.read_text()) if item["kind"] == "EtcdCluster")
     cluster = EtcdCluster.model_validate(manifest)
     assert cluster.metadata.name == manifest["metadata"]["name"]
     assert cluster.spec.members == manifest["spec"]["members"]

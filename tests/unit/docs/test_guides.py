@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import get_args
 
 import pytest
+import yaml
 
-from devtools.project import ROOT
+from devtools.project import ROOT, SAMPLES
 from etcd_operator.api.cluster.reasons import Reason as ClusterReason
 from etcd_operator.api.cluster.restore import RestorePhase
 from etcd_operator.api.key_restore import KeyRestorePhase
@@ -23,6 +24,7 @@ from support.docs import code_blocks
 from support.fakes.node import CERTIFICATE, NEW_FLAGS, NEW_SERVERS, OLD_FLAGS, pod
 
 CONTENT = ROOT / "docs" / "content"
+PRODUCTION_SAMPLE = SAMPLES / "etcdcluster-production.yaml"
 REASONS_BY_PAGE: dict[str, Iterable[str]] = {
     "cluster.md": ClusterReason,
     "backup.md": BackupReason,
@@ -39,6 +41,21 @@ def test_troubleshooting_page_has_exactly_one_entry_per_reason(page: str) -> Non
     text = (CONTENT / "troubleshooting" / page).read_text()
     entries = re.findall(r"^### (.+)$", text, re.MULTILINE)
     assert sorted(entries) == sorted(REASONS_BY_PAGE[page])
+
+
+def test_production_guide_shows_the_sample() -> None:
+    page = (CONTENT / "how-to" / "production-cluster.md").read_text()
+    assert code_blocks(page, "yaml") == [PRODUCTION_SAMPLE.read_text()]
+
+
+def test_production_sample_has_the_sizes_of_the_sizing_page() -> None:
+    text = PRODUCTION_SAMPLE.read_text()
+    (spec,) = (item["spec"] for item in yaml.safe_load_all(text) if item["kind"] == "EtcdCluster")
+    (database,) = re.findall(r"a database of up to ([\d.]+ GiB)", text)
+    memory = spec["resources"]["limits"]["memory"]
+    row = f"| Up to {database} | {spec['options']['quotaBackendBytes']} | {memory} | {spec['storage']['size']} |"
+    assert row in (CONTENT / "reference" / "sizing.md").read_text().splitlines()
+    assert spec["resources"]["requests"]["memory"] == memory
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a node, and need GNU sed and install")
