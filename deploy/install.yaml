@@ -229,6 +229,14 @@ spec:
                 default: false
                 description: Allow the target to be the API server that the operator itself depends on.
                 type: boolean
+              allowSharedPrefix:
+                default: false
+                description: 'Allow other bindings in this namespace to use the same prefix, so that their API servers
+                  share their objects.
+
+
+                  All of those bindings must set this field, and must have the same clusterRef and overrides.'
+                type: boolean
               clusterRef:
                 description: EtcdCluster that the API server uses. Immutable.
                 properties:
@@ -312,14 +320,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this ApiServerBinding and create another'
                   rule: self == oldSelf
-              sharePrefix:
-                default: false
-                description: 'Allow other bindings in this namespace to use the same prefix, so that their API servers
-                  share their objects.
-
-
-                  All of those bindings must set this field, and must have the same clusterRef and overrides.'
-                type: boolean
               stackedEtcd:
                 default: Retain
                 description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops

@@ -213,7 +213,7 @@ class ApiServerBindingSpec(ApiModel):
 
     If the EtcdCluster has spec.accessControl.enabled, the API server can use only the keys under this prefix.
     """
-    share_prefix: bool = False
+    allow_shared_prefix: bool = False
     """Allow other bindings in this namespace to use the same prefix, so that their API servers share their objects.
 
     All of those bindings must set this field, and must have the same clusterRef and overrides.

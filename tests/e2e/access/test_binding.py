@@ -381,7 +381,7 @@ def test_recreated_cluster_waits_for_consent_while_an_api_server_would_reconnect
 
         etcd.apply(**spec)
         binding.apply(allowDifferentData=True)
-        consent = f"externaletcd.io/accept-data={etcd.get()['metadata']['uid']}"
+        consent = f"externaletcd.io/give-up-previous-data={etcd.get()['metadata']['uid']}"
         etcd.wait_condition("does not start empty", consent)
         binding.wait_reason("ClusterNotReady", consent)
         assert not etcd.pods()

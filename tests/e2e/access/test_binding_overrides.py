@@ -173,10 +173,12 @@ def test_two_api_servers_share_a_prefix_after_both_opt_in(hosted: HostedApiServe
     deployment["spec"]["template"]["metadata"]["labels"] = labels
     cluster.apply(deployment)
     second = binding_of(hosted, "second")
-    apply_binding(hosted, second.name, target={"deployment": {"name": "second", "container": NAME}}, sharePrefix=True)
-    second.wait_reason("PrefixConflict", "spec.sharePrefix")
+    apply_binding(
+        hosted, second.name, target={"deployment": {"name": "second", "container": NAME}}, allowSharedPrefix=True
+    )
+    second.wait_reason("PrefixConflict", "spec.allowSharedPrefix")
 
-    apply_binding(hosted, sharePrefix=True)
+    apply_binding(hosted, allowSharedPrefix=True)
     second.wait_reason("Bound", "1 of 1", timeout=ROLLOUT_TIMEOUT_SECONDS)
     binding_of(hosted).wait_reason("Bound")
     hosted.put("shared")

@@ -3,7 +3,7 @@
 import pytest
 
 from e2e.framework.cluster import Etcd
-from etcd_operator.core.kube.names import SKIP_ADMISSION_CHECK
+from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT
 
 
 def request_memory(etcd: Etcd, amount: str) -> None:
@@ -31,7 +31,7 @@ def test_rollout_respects_the_memory_quota(etcd: Etcd) -> None:
     resized = etcd.wait_replaced("a-0", original)["metadata"]["uid"]
     etcd.wait_reconciled()
 
-    etcd.patch({"metadata": {"annotations": {SKIP_ADMISSION_CHECK: "true"}}})
+    etcd.patch({"metadata": {"annotations": {ALLOW_UNCHECKED_REPLACEMENT: "true"}}})
     request_memory(etcd, "200Mi")
     etcd.wait_condition("RolloutReverted", "exceeded quota", timeout=90)
     reverted = etcd.wait_replaced("a-0", resized)

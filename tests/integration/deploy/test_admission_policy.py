@@ -17,7 +17,15 @@ from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import OWN_KINDS
-from etcd_operator.core.kube.names import ACCEPT_DATA, FORCE_CA_ROTATION, INHERITED_SETTINGS, RESTORE, Manifest
+from etcd_operator.core.kube.names import (
+    FORCE_CA_ROTATION,
+    GIVE_UP_PREVIOUS_DATA,
+    INHERITED_SETTINGS,
+    KEEP_CURRENT_DATA,
+    RESTORE,
+    SUPERSEDE_EARLIER_BACKUPS,
+    Manifest,
+)
 from integration.api_server import ApiServer
 from integration.kubectl import Kubectl
 from integration.support import grant, open_kube, until
@@ -467,9 +475,11 @@ async def test_annotation_of_a_migration_cannot_be_removed(
         ("EtcdCluster", {"spec": {"recovery": {"forceFrom": "b-0"}}}),
         ("EtcdCluster", {"spec": {"storage": {"deletionPolicy": "Delete"}}}),
         ("EtcdCluster", {"spec": {"healing": {"oldDataRetention": "0s"}}}),
-        ("EtcdCluster", {"metadata": {"annotations": {ACCEPT_DATA: "1"}}}),
+        ("EtcdCluster", {"metadata": {"annotations": {KEEP_CURRENT_DATA: "1"}}}),
+        ("EtcdCluster", {"metadata": {"annotations": {GIVE_UP_PREVIOUS_DATA: "1"}}}),
         ("EtcdCluster", {"metadata": {"annotations": {FORCE_CA_ROTATION: "1"}}}),
         ("EtcdBackup", {"spec": {"deletionPolicy": "Delete"}}),
+        ("EtcdBackup", {"metadata": {"annotations": {SUPERSEDE_EARLIER_BACKUPS: "1"}}}),
         ("EtcdBackup", {"metadata": {"labels": {SCHEDULE_LABEL: "short-retention"}}}),
         ("EtcdBackupSchedule", {"spec": {"retention": {"keepLast": 1}}}),
         ("EtcdRestore", {"spec": {"rollback": True}}),

@@ -172,7 +172,8 @@ spec:
       has(variables.spec.clusterRef) && (variables.spec != variables.oldSpec || size(variables.changedKeys) > 0)
       || variables.choosesCA
       || variables.discardsData
-      || variables.changedKeys.exists(key, key in ['externaletcd.io/accept-data', 'externaletcd.io/force-ca-rotation'])
+      || variables.changedKeys.exists(key, key in ['externaletcd.io/keep-current-data',
+      'externaletcd.io/give-up-previous-data', 'externaletcd.io/force-ca-rotation'])
       || variables.changesClients
       || {{ include $changed (list "cluster" "bindingNamespaces") }}.exists(namespaces, size(namespaces) > 0)
       || {{ include $changed (list "cluster" "tls.sharedWithNamespaces") }}.exists(namespaces, size(namespaces) > 0)

@@ -21,6 +21,7 @@ from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import START_TIMEOUT, has_failed, has_started
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, transition_events
+from etcd_operator.core.kube.names import OWNS_STORED_BACKUP
 from etcd_operator.core.kube.pod_setup import describe_setup
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.percentage import format_percentage
@@ -159,6 +160,8 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     if observed.is_adopted:
         sentences[0] = f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
         sentences.append("No new snapshot was taken. To take one, use a different name.")
+        consent = f"{OWNS_STORED_BACKUP}={observed.backup.metadata.uid}"
+        sentences.append(f"The deletionPolicy Delete applies only with the annotation {consent}.")
     return BackupReport("Completed", reason, " ".join(sentences))
 
 

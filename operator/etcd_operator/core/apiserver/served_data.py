@@ -29,9 +29,9 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.apiserver.arguments import DEFAULT_PREFIX, PROGRAM
 from etcd_operator.core.apiserver.overrides import override_statuses, published_events_cluster
 from etcd_operator.core.kube.names import (
-    ACCEPT_DATA,
     CLIENT_CLUSTER,
     CLIENT_NAMESPACE,
+    GIVE_UP_PREVIOUS_DATA,
     MANAGED_BY_LABEL,
     MANAGER,
     Manifest,
@@ -206,12 +206,12 @@ def is_other_data_accepted(cluster: EtcdCluster) -> bool:
 
     The consent names the UID, so a copy of it in Git does not cover the next recreation.
     """
-    return cluster.metadata.annotations.get(ACCEPT_DATA) == cluster.metadata.uid
+    return cluster.metadata.annotations.get(GIVE_UP_PREVIOUS_DATA) == cluster.metadata.uid
 
 
 def describe_consent(cluster: EtcdCluster) -> str:
     """Tell the user how to satisfy `is_other_data_accepted`."""
     return (
-        f"To give up that data, annotate the EtcdCluster with {ACCEPT_DATA}={cluster.metadata.uid}, and then restart"
-        " any API server of a kubeadm or manual target."
+        f"To give up that data, annotate the EtcdCluster with {GIVE_UP_PREVIOUS_DATA}={cluster.metadata.uid}, and then"
+        " restart any API server of a kubeadm or manual target."
     )

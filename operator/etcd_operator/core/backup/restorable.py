@@ -19,7 +19,7 @@ from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
-from etcd_operator.core.kube.names import ACCEPT_DATA, RESTORE_HISTORY
+from etcd_operator.core.kube.names import RESTORE_HISTORY, SUPERSEDE_EARLIER_BACKUPS
 from etcd_operator.core.problem import Problem, sentences
 
 #: The oldest etcd whose snapshots are tested.
@@ -41,9 +41,15 @@ STALLED_BACKUP_REASONS = (
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
     """Return the user's decision that this backup supersedes all earlier data, if the backup is annotated with one."""
     cluster_id, time = backup.status.cluster_id, backup.status.started_at
-    if cluster_id and time and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id:
+    if cluster_id and time and _is_accepted(backup):
         return Acceptance(cluster_id=cluster_id, time=time)
     return None
+
+
+def _is_accepted(backup: EtcdBackup) -> bool:
+    """The consent names the snapshot, so a copy of it in a manifest does not cover a backup after a later loss."""
+    sha256 = backup.status.snapshot_sha256
+    return bool(sha256) and backup.metadata.annotations.get(SUPERSEDE_EARLIER_BACKUPS) == sha256
 
 
 def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
@@ -54,16 +60,14 @@ def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
 
 def contents_of(backup: EtcdBackup) -> Contents:
     """Return what an EtcdBackup reports about its data."""
-    cluster_id = backup.status.cluster_id or ""
-    is_accepted = bool(cluster_id) and backup.metadata.annotations.get(ACCEPT_DATA) == cluster_id
     ages = backup.status.key_ages
     return Contents(
         name=backup.metadata.name,
-        cluster_id=cluster_id,
+        cluster_id=backup.status.cluster_id or "",
         keys=backup.status.keys,
         revision=backup.status.revision,
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
-        is_accepted=is_accepted,
+        is_accepted=_is_accepted(backup),
         is_corrupt=backup.status.warning == "Corrupt",
         is_confirmed=backup.status.warning != "WithoutQuorum",
         history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),

@@ -13,20 +13,22 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import KubeObject
 
 MAX_ANNOTATION_WARNINGS = 10
-#: The annotations that users set, and the kinds on which each has an effect.
+#: The annotations that users set, and the kind on which each has an effect.
 USER_ANNOTATIONS = {
     n.RESTART: "EtcdCluster",
     n.DEFRAGMENT: "EtcdCluster",
     n.ROTATE_CLIENT: "EtcdCluster",
     n.ROTATE_PEER: "EtcdCluster",
     n.FORCE_CA_ROTATION: "EtcdCluster",
-    n.SKIP_ADMISSION_CHECK: "EtcdCluster",
+    n.ALLOW_UNCHECKED_REPLACEMENT: "EtcdCluster",
     n.REPLACE_VOLUME: "EtcdCluster",
-    n.ACCEPT_DATA: "EtcdCluster or EtcdBackup",
+    n.KEEP_CURRENT_DATA: "EtcdCluster",
+    n.GIVE_UP_PREVIOUS_DATA: "EtcdCluster",
     n.APPROVE_ROLLOUT: "EtcdCluster",
     n.SKIP_ROLLOUT: "EtcdCluster",
     n.ROLLOUT_ORDER: "EtcdCluster",
     n.ACKNOWLEDGE_STRAY_WRITES: "ApiServerBinding",
+    n.SUPERSEDE_EARLIER_BACKUPS: "EtcdBackup",
     n.OWNS_STORED_BACKUP: "EtcdBackup",
     n.ALLOW_BOOTSTRAP: "PersistentVolumeClaim",
 }
@@ -71,12 +73,14 @@ def _advice(kind: str, key: str, value: str) -> str | None:
         return None
     if key not in USER_ANNOTATIONS:
         return _unknown_key_advice(key)
-    if kind not in USER_ANNOTATIONS[key].split(" or "):
+    if kind != USER_ANNOTATIONS[key]:
         return f"Set it on the {USER_ANNOTATIONS[key]}."
-    if key == n.SKIP_ADMISSION_CHECK and value not in ("true", "false"):
+    if key == n.ALLOW_UNCHECKED_REPLACEMENT and value not in ("true", "false"):
         return 'Its value must be "true" or "false".'
     if key == n.FORCE_CA_ROTATION and not re.fullmatch("[0-9a-f]{16}", value):
         return "Set it to the value of status.clientCARotation.id."
+    if key == n.SUPERSEDE_EARLIER_BACKUPS and not re.fullmatch("[0-9a-f]{64}", value):
+        return "Set it to the value of status.snapshotSHA256."
     return None
 
 

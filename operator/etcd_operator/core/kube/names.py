@@ -34,7 +34,7 @@ DIRECTORY_ID_ANNOTATION = f"{GROUP}/data-directory"
 CLUSTER_RECORD = f"{GROUP}/cluster-record"
 #: On the EtcdCluster: "true" skips the dry runs that check, before a working member is stopped, that the API server
 #: would accept its replacement.
-SKIP_ADMISSION_CHECK = f"{GROUP}/skip-admission-check"
+ALLOW_UNCHECKED_REPLACEMENT = f"{GROUP}/allow-unchecked-replacement"
 #: On member pods: the revision of the pod template that they were created from. This is not an etcd revision.
 TEMPLATE_HASH = f"{GROUP}/template-hash"
 #: On an EtcdCluster: a new value requests a rolling restart.
@@ -57,10 +57,12 @@ PROXY_HASH = f"{GROUP}/proxy-hash"
 KUBECTL_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 #: On an EtcdCluster: the restore request (`api.cluster.restore`).
 RESTORE = f"{GROUP}/restore"
-#: On an EtcdCluster: the etcd cluster ID whose data the user accepts although it differs from the requested backup.
-#: Or its UID, to accept other data than the API servers used (see `core.apiserver.served_data`).
-#: On an EtcdBackup: its etcd cluster ID, with which the user confirms that it supersedes the earlier backups.
-ACCEPT_DATA = f"{GROUP}/accept-data"
+#: On an EtcdCluster: the ID in its UnexpectedData message. It keeps data that differs from the requested backup.
+KEEP_CURRENT_DATA = f"{GROUP}/keep-current-data"
+#: On a recreated EtcdCluster: its UID. It may serve other data than its API servers used before.
+GIVE_UP_PREVIOUS_DATA = f"{GROUP}/give-up-previous-data"
+#: On an EtcdBackup: its `status.snapshotSHA256`. That snapshot takes the place of all earlier data in the store.
+SUPERSEDE_EARLIER_BACKUPS = f"{GROUP}/supersede-earlier-backups"
 #: On an ApiServerBinding: the ID in `status.strayWrites`, whose writes to another etcd the user has saved or given up.
 ACKNOWLEDGE_STRAY_WRITES = f"{GROUP}/acknowledge-stray-writes"
 #: On helper pods: the kind of work, and an identifier of the specific task. See `core.helper.pod.Purpose`.

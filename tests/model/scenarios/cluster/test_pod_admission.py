@@ -84,7 +84,7 @@ def test_policy_that_appears_just_before_the_deletion_is_noticed() -> None:
         assert "apply StatefulSet" in run(world, 2)
         world.operator.kube.denied["create Pod"] = POLICY
         assert "delete Pod" not in run(world, 5)
-        annotate(world, n.SKIP_ADMISSION_CHECK, "true")
+        annotate(world, n.ALLOW_UNCHECKED_REPLACEMENT, "true")
         assert "delete Pod" in world.reconcile()
 
 

@@ -9,7 +9,7 @@ from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.core.apiserver.served_data import ApiServer, ServedData, marked_bootstraps
 from etcd_operator.core.backup.restore_history import source_cluster_ids
-from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
+from etcd_operator.core.kube.names import GIVE_UP_PREVIOUS_DATA, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.settings import Settings
 from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
@@ -65,7 +65,9 @@ def add_api_server(world: World, servers: str, **status: int) -> None:
 
 def accept(world: World) -> None:
     assert world.cluster is not None
-    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {ACCEPT_DATA: world.cluster["metadata"]["uid"]}}})
+    world.edit(
+        "EtcdCluster", "a", {"metadata": {"annotations": {GIVE_UP_PREVIOUS_DATA: world.cluster["metadata"]["uid"]}}}
+    )
 
 
 def assert_held(world: World) -> None:
@@ -77,7 +79,7 @@ def assert_held(world: World) -> None:
     assert "bootstrap" not in world.cluster["status"]
     degraded = condition(world, "Degraded")
     assert (degraded["status"], degraded["reason"]) == ("True", "UnexpectedData")
-    assert f"{ACCEPT_DATA}={world.cluster['metadata']['uid']}" in condition(world, "Ready")["message"]
+    assert f"{GIVE_UP_PREVIOUS_DATA}={world.cluster['metadata']['uid']}" in condition(world, "Ready")["message"]
     assert run(world, 3) == []
 
 
@@ -85,7 +87,7 @@ def assert_held(world: World) -> None:
 def test_empty_cluster_waits_for_consent(world: World, target: Manifest) -> None:
     record(world, "abc", target=target)
     world.apply(spec(1))
-    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {ACCEPT_DATA: "uid-of-an-earlier-cluster"}}})
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {GIVE_UP_PREVIOUS_DATA: "uid-of-an-earlier-cluster"}}})
     assert_held(world)
 
     accept(world)
@@ -239,7 +241,7 @@ def test_unreadable_records_hold_the_cluster(world: World, monkeypatch: pytest.M
 
     assert not world.etcd.processes
     assert "namespace tenant" in condition(world, "Degraded")["message"]
-    assert ACCEPT_DATA in condition(world, "Degraded")["message"]
+    assert GIVE_UP_PREVIOUS_DATA in condition(world, "Degraded")["message"]
 
 
 def delete_cluster(world: World) -> None:

@@ -335,7 +335,7 @@ def test_prefix_in_the_override_cluster_belongs_to_the_first_binding(world: Simu
     for tenant in ("red", "blue") if is_first else ("blue", "red"):
         world.user.sync_api_server(tenant)
         cluster, overrides = ("a", overrides_for("a")) if tenant == "red" else ("e", [])
-        world.user.bind(tenant, cluster, prefix="/shared", overrides=overrides, sharePrefix=True)
+        world.user.bind(tenant, cluster, prefix="/shared", overrides=overrides, allowSharedPrefix=True)
         world.settle()
     expected = ("Bound", "PrefixConflict") if is_first else ("PrefixConflict", "Bound")
     assert (reason(world), reason(world, "blue")) == expected
@@ -470,7 +470,7 @@ def test_certificate_is_renewed_while_an_override_names_a_missing_cluster(world:
 
 def bind_manually(world: Simulation, name: str, *, shares: bool, **fields: Any) -> None:
     reference = {"name": "a", "namespace": "ns"}
-    spec = {"clusterRef": reference, "prefix": "/red", "target": {"manual": {}}, "sharePrefix": shares, **fields}
+    spec = {"clusterRef": reference, "prefix": "/red", "target": {"manual": {}}, "allowSharedPrefix": shares, **fields}
     world.user.create(BINDING, name, spec)
 
 
@@ -498,9 +498,9 @@ def test_opt_in_covers_only_the_same_namespace_and_prefix(
     world: Simulation, name: str, prefix: str, has_access_control: bool
 ) -> None:
     start_cluster(world, "Managed", accessControl={"enabled": has_access_control})
-    start_api_server(world, sharePrefix=True)
+    start_api_server(world, allowSharedPrefix=True)
     bind_manually(world, name, shares=True, prefix=prefix)
-    world.user.bind_second_api_server("red", sharePrefix=True)
+    world.user.bind_second_api_server("red", allowSharedPrefix=True)
     world.settle()
     assert [reason(world, binding) for binding in ("red", SECOND, name)] == ["Bound", "Manual", "PrefixConflict"]
     assert world.store.get("Secret", f"{name}-etcd-client") is None
@@ -508,13 +508,13 @@ def test_opt_in_covers_only_the_same_namespace_and_prefix(
 
 def test_binding_that_withdraws_its_opt_in_is_not_ready(world: Simulation) -> None:
     start_cluster(world)
-    start_api_server(world, sharePrefix=True)
-    world.user.bind_second_api_server("red", sharePrefix=True)
+    start_api_server(world, allowSharedPrefix=True)
+    world.user.bind_second_api_server("red", allowSharedPrefix=True)
     world.settle()
-    world.user.edit(BINDING, "red", sharePrefix=False)
+    world.user.edit(BINDING, "red", allowSharedPrefix=False)
     world.settle()
     assert (reason(world), reason(world, SECOND)) == ("PrefixConflict", "Manual")
-    world.user.edit(BINDING, SECOND, sharePrefix=False)
+    world.user.edit(BINDING, SECOND, allowSharedPrefix=False)
     world.settle()
     assert (reason(world), reason(world, SECOND)) == ("PrefixConflict", "PrefixConflict")
     world.user.delete(BINDING, SECOND)
@@ -524,8 +524,8 @@ def test_binding_that_withdraws_its_opt_in_is_not_ready(world: Simulation) -> No
 
 def test_api_servers_on_one_prefix_store_events_in_one_cluster(world: Simulation) -> None:
     start_clusters(world)
-    start_with_events(world, sharePrefix=True)
-    world.user.bind_second_api_server("red", sharePrefix=True, overrides=[])
+    start_with_events(world, allowSharedPrefix=True)
+    world.user.bind_second_api_server("red", allowSharedPrefix=True, overrides=[])
     world.settle()
     assert (reason(world), reason(world, SECOND)) == ("Bound", "PrefixConflict")
     world.user.separate_events(SECOND)
@@ -546,8 +546,8 @@ def block_api_server_before_it_separates_events(world: Simulation) -> None:
 
 def test_binding_is_not_ready_while_another_on_its_prefix_stores_events_elsewhere(world: Simulation) -> None:
     start_clusters(world)
-    start_api_server(world, sharePrefix=True)
-    world.user.bind_second_api_server("red", sharePrefix=True)
+    start_api_server(world, allowSharedPrefix=True)
+    world.user.bind_second_api_server("red", allowSharedPrefix=True)
     world.settle()
     block_api_server_before_it_separates_events(world)
     world.user.separate_events(SECOND)
@@ -557,7 +557,7 @@ def test_binding_is_not_ready_while_another_on_its_prefix_stores_events_elsewher
 
 def test_new_binding_does_not_join_a_prefix_ahead_of_a_change_of_overrides(world: Simulation) -> None:
     start_clusters(world)
-    start_api_server(world, sharePrefix=True)
+    start_api_server(world, allowSharedPrefix=True)
     block_api_server_before_it_separates_events(world)
     bind_manually(world, SECOND, shares=True, overrides=overrides_for("a"))
     world.settle()

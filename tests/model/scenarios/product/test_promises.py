@@ -119,7 +119,7 @@ def test_backup_that_stays_in_the_manifest_does_not_reset_the_data_again(
     world.run(10)
 
     world.recreate_cluster("a")
-    assert "accept-data" in world.describe()
+    assert "give-up-previous-data" in world.describe()
     assert not world.leader("a")
     world.user.accept_other_data("a")
     world.run_until(lambda: world.is_ready(CLUSTER, "a"))

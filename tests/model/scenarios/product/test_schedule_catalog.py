@@ -11,7 +11,7 @@ from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.kube.names import ACCEPT_DATA, PURPOSE_LABEL, Manifest
+from etcd_operator.core.kube.names import PURPOSE_LABEL, SUPERSEDE_EARLIER_BACKUPS, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject
 from model.simulator.product.continuous import run_async
@@ -109,9 +109,10 @@ def printed_source(world: Simulation) -> Manifest:
 
 
 def accept_as_printed(world: Simulation) -> None:
-    match = re.search(rf"kubectl annotate -n ns etcdbackup (\S+) {ACCEPT_DATA}=(\w+)", message(world))
+    match = re.search(rf"kubectl annotate -n ns etcdbackup (\S+) {SUPERSEDE_EARLIER_BACKUPS}=(\w+)", message(world))
     assert match, message(world)
     assert match[1] == last_backup(world).name
+    assert match[2] == world.status("EtcdBackup", match[1])["snapshotSHA256"]
     world.user.accept_last_backup("a")
     world.settle()
 
@@ -172,7 +173,9 @@ def test_manual_backup_can_be_accepted_before_the_first_run(world: Simulation) -
     world.user.back_up("a-now")
     world.settle()
     assert is_paused(world)
-    world.user.annotate("EtcdBackup", "a-now", ACCEPT_DATA, world.status(*CLUSTER)["clusterID"])
+    world.user.annotate(
+        "EtcdBackup", "a-now", SUPERSEDE_EARLIER_BACKUPS, world.status("EtcdBackup", "a-now")["snapshotSHA256"]
+    )
     world.settle()
     assert not is_paused(world)
 

@@ -11,7 +11,7 @@ from etcd_operator.clients.kube.errors import Invalid
 from etcd_operator.controllers.cluster.observe import restore
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash
-from etcd_operator.core.kube.names import SKIP_ADMISSION_CHECK
+from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT
 from model.scenarios.builders import run, run_until
 from model.scenarios.builders_restore import (
     assert_restore_result,
@@ -70,7 +70,7 @@ def test_no_write_is_lost_after_a_fault_while_stopping(world: World, fault: Faul
 @pytest.mark.parametrize(("dry_run", "deleted_pods"), [(True, 0), (False, 3)])
 def test_denied_scaling_restarts_the_members_at_most_once(world: World, dry_run: bool, deleted_pods: int) -> None:
     if not dry_run:
-        world.edit("EtcdCluster", "a", {"metadata": {"annotations": {SKIP_ADMISSION_CHECK: "true"}}})
+        world.edit("EtcdCluster", "a", {"metadata": {"annotations": {ALLOW_UNCHECKED_REPLACEMENT: "true"}}})
     world.operator.kube.denied["apply StatefulSet"] = DENIAL
     assert run(world, 20).count("delete Pod") == deleted_pods
     assert world.write()

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 from itertools import permutations
 
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.names import GIVE_UP_PREVIOUS_DATA
 from etcd_operator.runtime.controller import BLOCKED_BACKOFF
 from model.simulator.advice import advised_recovery
 from model.simulator.product.api_servers import GitConfig
-from model.simulator.product.mishaps import DISASTERS, MISHAPS, share_prefix
+from model.simulator.product.mishaps import DISASTERS, MISHAPS, allow_shared_prefix
 from model.simulator.product.operations import (
     CLIENT_CAS,
     NEWER,
@@ -178,7 +178,7 @@ class History:
             for _ in range(self._random.choice([0, 1, 2, 4])):
                 bind_tenant(scene)
             if scene.chance(0.2):
-                share_prefix(scene)
+                allow_shared_prefix(scene)
         self._world.settle()
         self._world.user.fill(name, 0 if is_empty else self._random.choice([0, 150]))
 
@@ -304,7 +304,7 @@ class History:
             world.user.acknowledge_stray_writes(tenant)
         if world.status("EtcdBackupSchedule", f"{scene.cluster}-auto").get("heldBackups"):
             world.user.accept_last_backup(scene.cluster)
-        if ACCEPT_DATA in world.describe():
+        if GIVE_UP_PREVIOUS_DATA in world.describe():
             world.user.accept_other_data(scene.cluster)
         if world.store.version != version:
             self._note("give consent")

@@ -151,12 +151,12 @@ def _toggle_unsupported_flag(scene: Scene) -> None:
     scene.world.user.toggle_unsupported_flag(scene.random.choice(scene.tenants or TENANTS))
 
 
-def share_prefix(scene: Scene) -> None:
+def allow_shared_prefix(scene: Scene) -> None:
     """Add a second API server, and let each of the two bindings opt in or out."""
     user, tenant = scene.world.user, scene.random.choice(scene.tenants or TENANTS)
     user.bind_second_api_server(tenant)
     for name in (tenant, f"{tenant}-second"):
-        user.edit("ApiServerBinding", name, sharePrefix=scene.chance(0.7))
+        user.edit("ApiServerBinding", name, allowSharedPrefix=scene.chance(0.7))
 
 
 def _add_foreign_user(scene: Scene) -> None:
@@ -301,7 +301,7 @@ MISHAPS: dict[str, Action] = {
     "the cluster is recreated by force": _recreate_cluster,
     "Git syncs an API server": lambda scene: scene.world.user.sync_api_server(scene.random.choice(TENANTS)),
     "an API server gets or loses an unsupported flag": _toggle_unsupported_flag,
-    "a second API server asks for a prefix": share_prefix,
+    "a second API server asks for a prefix": allow_shared_prefix,
     "an API server is scaled": lambda scene: scene.world.user.scale_api_server(
         scene.random.choice(TENANTS), scene.chance()
     ),

@@ -327,7 +327,7 @@ def bind_tenant(scene: Scene) -> None:
         user.sync_api_server(tenant)
     is_first_switch = api_server.git_config == "old etcd" and ("ApiServerBinding", tenant) not in user.specs
     prefix = scene.random.choice([f"/{tenant}", f"/{tenant}", "/shared"])
-    fields: Manifest = {"allowDifferentData": is_first_switch, "sharePrefix": scene.chance(0.3)}
+    fields: Manifest = {"allowDifferentData": is_first_switch, "allowSharedPrefix": scene.chance(0.3)}
     if scene.world.store.get("EtcdCluster", NEIGHBORS[scene.cluster]) and scene.chance(0.7):
         fields["overrides"] = overrides_for(scene.cluster)
     user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, **fields)

@@ -437,7 +437,9 @@ class Promises:
             is_sibling = other.namespace == binding.namespace and other.name != binding.name
             has_same_keys = all(other.spec[field] == binding.spec[field] for field in ("clusterRef", "prefix"))
             if is_sibling and has_same_keys and other.status.get("arguments"):
-                require(7, binding.spec["sharePrefix"], f"binding {binding.name} shares its prefix with {other.name}")
+                require(
+                    7, binding.spec["allowSharedPrefix"], f"binding {binding.name} shares its prefix with {other.name}"
+                )
 
     def _check_ready_backup(self, raw: Manifest) -> None:
         name = raw["metadata"]["name"]

@@ -14,7 +14,14 @@ from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.etcd.auth import Action, AuthChange
-from etcd_operator.core.kube.names import ACCEPT_DATA, ACKNOWLEDGE_STRAY_WRITES, CLUSTER_LABEL, REPLACE_VOLUME, Manifest
+from etcd_operator.core.kube.names import (
+    ACKNOWLEDGE_STRAY_WRITES,
+    CLUSTER_LABEL,
+    GIVE_UP_PREVIOUS_DATA,
+    REPLACE_VOLUME,
+    SUPERSEDE_EARLIER_BACKUPS,
+    Manifest,
+)
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.applied import DELETE_ALL
@@ -399,7 +406,7 @@ class User:
         """Give up what the tenants wrote to earlier EtcdClusters of this name."""
         if live := self._store.get("EtcdCluster", cluster):
             self._ledger.give_up(self._ledger.written_to[cluster] - self._ledger.of_cluster[cluster])
-            self.annotate("EtcdCluster", cluster, ACCEPT_DATA, live["metadata"]["uid"])
+            self.annotate("EtcdCluster", cluster, GIVE_UP_PREVIOUS_DATA, live["metadata"]["uid"])
 
     def accept_last_backup(self, cluster: str) -> None:
         """Let a schedule's last backup take the place of all earlier ones."""
@@ -407,7 +414,7 @@ class User:
         if last and (stored := self._world.bucket.backups.get(last["name"])):
             self._world.timelines.accepted[stored.manifest.cluster_id] = parse_timestamp(stored.manifest.started_at)
             self._ledger.released_backups |= set(range(stored.serial))
-            self.annotate("EtcdBackup", last["name"], ACCEPT_DATA, stored.manifest.cluster_id)
+            self.annotate("EtcdBackup", last["name"], SUPERSEDE_EARLIER_BACKUPS, stored.manifest.snapshot_sha256)
 
     # --- Migrations
 

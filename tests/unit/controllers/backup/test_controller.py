@@ -309,6 +309,7 @@ def test_recreated_backup_deletes_the_stored_data_with_consent() -> None:
     world.finish_job(agent_result({**SAVE_RESULT, "backup": "original"}))
     world.settle()
     metadata = world.objects["EtcdBackup", "home", "nightly"]["metadata"]
+    assert f"{OWNS_STORED_BACKUP}={metadata['uid']}" in world.status["message"]
     metadata["annotations"][OWNS_STORED_BACKUP] = metadata["uid"]
     world.delete_backup()
     world.settle()

@@ -97,7 +97,7 @@ def configure(observed: Observation) -> BindingPlan:
 # Tenants
 
 
-SHARING = competing_binding("/registry", holds_prefix=True, sharePrefix=True)
+SHARING = competing_binding("/registry", holds_prefix=True, allowSharedPrefix=True)
 
 
 @pytest.mark.parametrize(
@@ -110,15 +110,15 @@ SHARING = competing_binding("/registry", holds_prefix=True, sharePrefix=True)
     ],
 )
 def test_prefix_is_shared_only_by_agreement_within_a_namespace(shares: bool, other: dict[str, Any]) -> None:
-    assert reason(make_observation(binding=binding(sharePrefix=True), other_bindings=(SHARING,))) == ""
-    observed = make_observation(binding=binding(sharePrefix=shares), other_bindings=(replace(SHARING, **other),))
+    assert reason(make_observation(binding=binding(allowSharedPrefix=True), other_bindings=(SHARING,))) == ""
+    observed = make_observation(binding=binding(allowSharedPrefix=shares), other_bindings=(replace(SHARING, **other),))
     assert rules.is_access_refused(observed, desired_config(observed))
 
 
 @pytest.mark.parametrize(("has_reservation", "expected"), [(True, ""), (False, "PrefixConflict")])
 def test_older_binding_is_passed_only_to_join_a_reserved_prefix(has_reservation: bool, expected: str) -> None:
     others = (competing_binding("/registry", "a-older"), replace(SHARING, has_reservation=has_reservation))
-    assert reason(make_observation(binding=binding(sharePrefix=True), other_bindings=others)) == expected
+    assert reason(make_observation(binding=binding(allowSharedPrefix=True), other_bindings=others)) == expected
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.core.kube.names import ACCEPT_DATA, CLUSTER_ID, Manifest
+from etcd_operator.core.kube.names import CLUSTER_ID, GIVE_UP_PREVIOUS_DATA, Manifest
 from unit.controllers.binding.test_controller import (
     ACCESS,
     FakeKube,
@@ -28,7 +28,7 @@ TARGETS = [{"deployment": {"name": "api"}}, {"statefulSet": {"name": "api"}}, {"
 
 def put_cluster(kube: FakeKube, cluster_id: str, *history: str, uid: str = "a", accepted: str = "") -> None:
     manifest = cluster()
-    manifest["metadata"] = {"uid": uid, "annotations": {ACCEPT_DATA: accepted} if accepted else {}}
+    manifest["metadata"] = {"uid": uid, "annotations": {GIVE_UP_PREVIOUS_DATA: accepted} if accepted else {}}
     manifest["status"] |= {"bootstrap": {"clusterID": cluster_id, "id": "i"}, "restoreHistory": list(history)}
     kube.put("EtcdCluster", "a", manifest)
 
@@ -61,7 +61,7 @@ def test_recreated_cluster_is_refused(
 
     assert (status(kube)["phase"], bound_reason(kube)) == ("Degraded", "ClusterIDMismatch")
     assert [condition["status"] for condition in status(kube)["conditions"]] == ["False", "False", "True"]
-    assert f"{ACCEPT_DATA}=second" in status(kube)["message"]
+    assert f"{GIVE_UP_PREVIOUS_DATA}=second" in status(kube)["message"]
     assert kube.writes == ["status b"]
 
 
@@ -155,7 +155,7 @@ def test_binding_explains_a_recreated_cluster_that_has_not_started(kube: FakeKub
     reconcile(2)
 
     assert bound_reason(kube) == "ClusterNotReady"
-    assert f"{ACCEPT_DATA}=second" in status(kube)["message"]
+    assert f"{GIVE_UP_PREVIOUS_DATA}=second" in status(kube)["message"]
 
 
 def test_reapplied_kubeadm_binding_refuses_a_recreated_cluster(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,5 +1,6 @@
 """Tests for conditions, printer columns, events, and when the status is written."""
 
+import re
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
@@ -15,7 +16,7 @@ from etcd_operator.controllers.cluster.resources.records import bootstrap_histor
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.status.build import has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
-from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.names import KEEP_CURRENT_DATA
 from etcd_operator.core.pki.inspection import inspect
 from etcd_operator.core.problem import Problem
 from support.builders import (
@@ -465,8 +466,8 @@ def test_certificate_status_does_not_change_with_time() -> None:
     assert serialized_status(later)["certificates"] == serialized_status(observed)["certificates"]
 
 
-def failed_verification() -> Observation:
-    restored = {"id": "bootstrap", "phase": "Failed", "since": "2026-01-01T00:00:00Z", "problem": "Keys are missing."}
+def failed_verification(restore_id: str = "bootstrap") -> Observation:
+    restored = {"id": restore_id, "phase": "Failed", "since": "2026-01-01T00:00:00Z", "problem": "Keys are missing."}
     return with_record(observation(), "config_maps", "a-config", restored=restored)
 
 
@@ -474,15 +475,38 @@ def adopted_with_backup_in_spec() -> Observation:
     return without_status(observation(bootstrap={"from": {"backupRef": {"name": "b"}}}))
 
 
+def ready_of(observed: Observation) -> Condition:
+    return ready_condition(make_state(observed), Outcome(plan=Plan()))
+
+
+def with_cluster_metadata(observed: Observation, **fields: object) -> Observation:
+    metadata = observed.cluster.metadata.model_copy(update=fields)
+    return replace(observed, cluster=observed.cluster.model_copy(update={"metadata": metadata}))
+
+
+def with_data_kept_as_advised(observed: Observation) -> Observation:
+    match = re.search(rf"{KEEP_CURRENT_DATA}=(\w+)", ready_of(observed).message)
+    assert match
+    return with_cluster_metadata(observed, annotations={KEEP_CURRENT_DATA: match[1]})
+
+
 @pytest.mark.parametrize("observed", [failed_verification(), adopted_with_backup_in_spec()])
-@pytest.mark.parametrize(
-    ("accepted", "reason"),
-    [("", "UnexpectedData"), ("1f", "UnexpectedData"), (make_applied().cluster_id, "Reconciled")],
-)
-def test_unexpected_data_is_not_ready_until_accepted(observed: Observation, accepted: str, reason: str) -> None:
-    metadata = observed.cluster.metadata.model_copy(update={"annotations": {ACCEPT_DATA: accepted}})
-    observed = replace(observed, cluster=observed.cluster.model_copy(update={"metadata": metadata}))
-    assert ready_condition(make_state(observed), Outcome(plan=Plan())).reason == reason
+def test_unexpected_data_is_not_ready_until_accepted(observed: Observation) -> None:
+    assert ready_of(observed).reason == "UnexpectedData"
+    assert ready_of(with_cluster_metadata(observed, annotations={KEEP_CURRENT_DATA: "1f"})).reason == "UnexpectedData"
+    assert ready_of(with_data_kept_as_advised(observed)).reason == "Reconciled"
+
+
+def test_keeping_the_data_does_not_cover_a_later_restore() -> None:
+    earlier = with_data_kept_as_advised(failed_verification("earlier"))
+    later = with_cluster_metadata(failed_verification("later"), annotations=earlier.cluster.metadata.annotations)
+    assert ready_of(later).reason == "UnexpectedData"
+
+
+def test_keeping_the_data_does_not_cover_a_later_adoption() -> None:
+    earlier = with_data_kept_as_advised(with_cluster_metadata(adopted_with_backup_in_spec(), uid="earlier"))
+    later = with_cluster_metadata(adopted_with_backup_in_spec(), annotations=earlier.cluster.metadata.annotations)
+    assert ready_of(later).reason == "UnexpectedData"
 
 
 def test_adopted_volumes_from_the_requested_backup_are_ready() -> None:

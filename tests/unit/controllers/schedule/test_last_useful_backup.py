@@ -12,7 +12,7 @@ from etcd_operator.core.backup.restorable import contents_of
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.kube.names import ACCEPT_DATA, BACKUP_ID, RESTORE_HISTORY, Manifest
+from etcd_operator.core.kube.names import BACKUP_ID, RESTORE_HISTORY, SUPERSEDE_EARLIER_BACKUPS, Manifest
 from support.catalogs import START, catalog
 from support.catalogs import backup as stored_backup
 from support.schedules import NOW, manifest
@@ -45,7 +45,8 @@ class Scheduled(World):
             for backup in self.retained():
                 if "phase" not in backup.get("status", {}):
                     backup["metadata"].setdefault("annotations", {})[RESTORE_HISTORY] = ",".join(self.history)
-            self.finish(**{"clusterID": self.cluster_id, "keys": keys, "revision": self.runs, **status})
+            snapshot = {"clusterID": self.cluster_id, "revision": self.runs, "snapshotSHA256": f"{self.runs:064x}"}
+            self.finish(**{**snapshot, "keys": keys, **status})
             self.reconcile()
 
     def retained(self) -> list[Manifest]:
@@ -56,7 +57,7 @@ class Scheduled(World):
         return [backup["status"].get("keys") for backup in self.retained()]
 
     def accept(self, backup: Manifest, value: str = "") -> None:
-        annotations = {ACCEPT_DATA: value or backup["status"]["clusterID"]}
+        annotations = {SUPERSEDE_EARLIER_BACKUPS: value or backup["status"]["snapshotSHA256"]}
         self.change("EtcdBackup", backup["metadata"]["name"], {"metadata": {"annotations": annotations}})
         self.reconcile()
 
@@ -324,7 +325,7 @@ def test_quorum_recovery_does_not_end_a_pause() -> None:
 def test_accepting_a_backup_resumes_retention_until_the_next_collapse() -> None:
     world = Scheduled()
     world.run(900, 100, 101)
-    command = f"kubectl annotate -n ns etcdbackup a-20261121-1000 {ACCEPT_DATA}=e1"
+    command = f"kubectl annotate -n ns etcdbackup a-20261121-1000 {SUPERSEDE_EARLIER_BACKUPS}={3:064x}"
     assert command in world.get_condition("Degraded")["message"]
     world.accept(world.retained()[-1])
     assert (world.retained_keys(), world.is_paused()) == ([101], False)
@@ -342,7 +343,9 @@ def test_acceptance_outlasts_the_last_backup_of_the_earlier_data() -> None:
     assert (world.retained_keys(), world.is_paused()) == ([900, 10, 13], False)
 
 
-@pytest.mark.parametrize(("index", "value"), [(0, "e1"), (1, "true")], ids=["earlier backup", "wrong value"])
+@pytest.mark.parametrize(
+    ("index", "value"), [(0, ""), (1, "true"), (1, f"{1:064x}")], ids=["earlier backup", "wrong value", "copied value"]
+)
 def test_mistaken_acceptance_has_no_effect(index: int, value: str) -> None:
     world = Scheduled()
     world.run(900, 0)

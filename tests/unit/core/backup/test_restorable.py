@@ -10,13 +10,14 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.core.backup.restorable import (
+    acceptance_of,
     contents_of,
     not_found_problem,
     request_for,
     restore_source_of,
     version_problem,
 )
-from etcd_operator.core.kube.names import ACCEPT_DATA, Manifest
+from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS, Manifest
 from etcd_operator.core.problem import Problem
 from support.builders import etcd_cluster
 from support.fakes.api import Api
@@ -103,8 +104,14 @@ def test_wait_names_what_blocks_the_backup(phase: str, is_named: bool) -> None:
     assert ("The cause." in result.message) == is_named
 
 
-@pytest.mark.parametrize(("cluster_id", "is_accepted"), [("e1", True), ("", False)])
-def test_data_cannot_be_accepted_before_it_is_known(cluster_id: str, is_accepted: bool) -> None:
-    raw = manifest(clusterID=cluster_id)
-    raw["metadata"]["annotations"] = {ACCEPT_DATA: cluster_id}
-    assert contents_of(EtcdBackup.model_validate(raw)).is_accepted == is_accepted
+@pytest.mark.parametrize(
+    ("sha256", "consent", "is_accepted"),
+    [("ab", "ab", True), ("", "", False), ("ab", "cd", False), ("ab", "e1", False)],
+    ids=["this snapshot", "unknown snapshot", "earlier snapshot", "cluster ID"],
+)
+def test_acceptance_names_one_snapshot(sha256: str, consent: str, is_accepted: bool) -> None:
+    raw = manifest(clusterID="e1", snapshotSHA256=sha256, startedAt="2026-01-01T00:00:00Z")
+    raw["metadata"]["annotations"] = {SUPERSEDE_EARLIER_BACKUPS: consent}
+    backup = EtcdBackup.model_validate(raw)
+    assert contents_of(backup).is_accepted == is_accepted
+    assert (acceptance_of(backup) is not None) == is_accepted

@@ -128,7 +128,7 @@ spec:
                     - message: 'is immutable: delete this ApiServerBinding and create another'
                       rule: self == oldSelf
                   default: /registry
-                sharePrefix:
+                allowSharedPrefix:
                   description: |-
                     Allow other bindings in this namespace to use the same prefix, so that their API servers share their objects.
 

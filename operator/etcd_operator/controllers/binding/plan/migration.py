@@ -54,7 +54,7 @@ _REQUIRED_SETTINGS = {
     "allow_host_cluster": False,
     "deletion_policy": "Retain",
     "overrides": (),
-    "share_prefix": False,
+    "allow_shared_prefix": False,
     "stacked_etcd": "Retain",
 }
 _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
@@ -193,7 +193,7 @@ def _check_settings(observed: Observation) -> Problem | None:
     if any(getattr(observed.binding.spec, name) != value for name, value in _REQUIRED_SETTINGS.items()):
         return Problem(
             reason=Reason.INVALID_SPEC,
-            message="Unset allowDifferentData, allowHostCluster, deletionPolicy, overrides, sharePrefix and"
+            message="Unset allowDifferentData, allowHostCluster, deletionPolicy, overrides, allowSharedPrefix and"
             " stackedEtcd in the spec until the EtcdMigration has completed.",
         )
     return None

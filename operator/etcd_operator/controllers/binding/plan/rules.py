@@ -167,7 +167,9 @@ def _describe_conflict_remedy(observed: Observation, other: BindingSummary) -> s
         return remedy
     remedy += " Otherwise, it takes over the data under that prefix when the other binding is deleted."
     if other.prefix == binding.prefix:
-        remedy += " If both API servers must serve the same objects, set spec.sharePrefix to true in both bindings."
+        remedy += (
+            " If both API servers must serve the same objects, set spec.allowSharedPrefix to true in both bindings."
+        )
     return remedy
 
 
@@ -220,8 +222,8 @@ def _check_sharing_accepted(observed: Observation, desired: EtcdClientConfig | N
             return Problem(
                 reason=Reason.PREFIX_CONFLICT,
                 message=f"ApiServerBinding {other.name} also uses the prefix {binding.prefix} of"
-                f" {cluster_name(observed)}. Set spec.sharePrefix to true, or stop one of the API servers and delete"
-                " its binding.",
+                f" {cluster_name(observed)}. Set spec.allowSharedPrefix to true, or stop one of the API servers and"
+                " delete its binding.",
             )
     return None
 

@@ -30,7 +30,7 @@ class BindingSummary:
         prefix: The etcd key prefix of its API server.
         has_reservation: Whether it has reserved the prefix by publishing `status.arguments`.
         is_running: Whether its API server was seen using the EtcdCluster. A manual target is assumed to do so.
-        shares_prefix: Its `spec.sharePrefix`.
+        shares_prefix: Its `spec.allowSharedPrefix`.
         layout: The name of its main EtcdCluster, and that of the one for Events.
         published_layout: Like `layout`, but from `status.arguments`.
     """
@@ -69,7 +69,7 @@ class BindingSummary:
             prefix=published_flags(published).get("etcd-prefix") or spec.get("prefix") or arguments.DEFAULT_PREFIX,
             has_reservation=bool(published),
             is_running="manual" in target or any(entry.get("verified") for entry in status.get("instances") or ()),
-            shares_prefix=bool(spec.get("sharePrefix")),
+            shares_prefix=bool(spec.get("allowSharedPrefix")),
             layout=layout,
             published_layout=published_layout,
         )

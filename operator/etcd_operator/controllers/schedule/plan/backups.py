@@ -73,6 +73,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         cluster_id=status.cluster_id or "",
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
+        snapshot_sha256=status.snapshot_sha256 or "",
         stored_bytes=status.stored_bytes or 0,
         contents=contents_of(etcd_backup),
         replaces=frozenset(filter(None, replaces)),

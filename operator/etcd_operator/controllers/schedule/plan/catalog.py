@@ -17,7 +17,7 @@ from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, des
 from etcd_operator.core.catalog.selection import Query, describe_candidates, schedule_restore_command
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
 from etcd_operator.core.continuous.segments import cluster_id_of
-from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS
 from etcd_operator.core.problem import sentences
 
 #: The time of a condition is rounded down, and a report takes time to arrive.
@@ -115,7 +115,8 @@ def _describe_acceptance(observed: Observation, not_before: datetime, *, has_wri
     cluster = observed.schedule.spec.cluster_ref.name
     return (
         f"{stop} To keep the present data instead, take a backup with `kubectl etcd backup -n {metadata.namespace} "
-        f"{cluster} --schedule {metadata.name} --wait`, and give it the annotation {ACCEPT_DATA}={cluster_id}."
+        f"{cluster} --schedule {metadata.name} --wait`, and set its annotation {SUPERSEDE_EARLIER_BACKUPS} to its "
+        "status.snapshotSHA256."
     )
 
 
@@ -123,7 +124,7 @@ def _annotate_command(observed: Observation, backup: BackupRecord) -> str:
     return (
         " To keep the present data instead, and let earlier backups expire, run: "
         f"kubectl annotate -n {observed.schedule.metadata.namespace} etcdbackup {backup.name} "
-        f"{ACCEPT_DATA}={backup.cluster_id}"
+        f"{SUPERSEDE_EARLIER_BACKUPS}={backup.snapshot_sha256}"
     )
 
 

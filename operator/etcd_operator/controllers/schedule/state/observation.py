@@ -77,6 +77,7 @@ class BackupRecord:
     cluster_id: str = ""
     revision: int = 0
     snapshot_bytes: int = 0
+    snapshot_sha256: str = ""
     stored_bytes: int = 0
     contents: Contents
     replaces: frozenset[str] = frozenset()

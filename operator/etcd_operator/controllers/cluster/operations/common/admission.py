@@ -13,12 +13,12 @@ from etcd_operator.controllers.cluster.resources.stateful_set import claim_spec,
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
-from etcd_operator.core.kube.names import SKIP_ADMISSION_CHECK
+from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT
 
 
 def with_checks(state: ClusterState, plan: Plan, checks: Iterable[Check]) -> Plan:
     """Make a plan conditional on checks, unless the user has disabled them."""
-    if state.observed.cluster.metadata.annotations.get(SKIP_ADMISSION_CHECK) == "true":
+    if state.observed.cluster.metadata.annotations.get(ALLOW_UNCHECKED_REPLACEMENT) == "true":
         return plan
     return replace(plan, checks=tuple(checks))
 

@@ -36,7 +36,8 @@ from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_empty_start
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.helper.protocol import ErrorCode
-from etcd_operator.core.kube.names import ACCEPT_DATA
+from etcd_operator.core.kube.compare import digest
+from etcd_operator.core.kube.names import KEEP_CURRENT_DATA
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
@@ -71,13 +72,24 @@ def describe_unexpected_data(state: ClusterState) -> str | None:
         return sentences(f"{url} has no backup. Check its prefix.", refusal) if refusal else None
     if not applied.bootstrapped:
         return describe_unrelated_backup(state)
-    if state.observed.cluster.metadata.annotations.get(ACCEPT_DATA) == applied.cluster_id:
+    incident_id = _unexpected_data_id(state)
+    if state.observed.cluster.metadata.annotations.get(KEEP_CURRENT_DATA) == incident_id:
         return None
-    accept = f"To keep the current data, annotate the EtcdCluster with {ACCEPT_DATA}={applied.cluster_id}."
+    accept = f"To keep the current data, annotate the EtcdCluster with {KEEP_CURRENT_DATA}={incident_id}."
     if applied.restored and applied.restored.phase == "Failed":
         remedy = "To replace the data, create an EtcdRestore."
         return sentences("The restored data failed verification.", applied.restored.problem, remedy, accept)
     return sentences(BACKUP_SKIPPED_MESSAGE, accept) if is_bootstrap_backup_skipped(state) else None
+
+
+def _unexpected_data_id(state: ClusterState) -> str:
+    """Identify the restore or the adoption that led to this data.
+
+    The etcd cluster ID is not enough. It returns with a rollback, and with each adoption of the same volumes.
+    """
+    applied = state.applied
+    restore_id = applied.restored.id if applied.restored else None
+    return digest({"uid": state.observed.cluster.metadata.uid, "clusterID": applied.cluster_id, "restore": restore_id})
 
 
 def is_in_cutover(state: ClusterState) -> bool:

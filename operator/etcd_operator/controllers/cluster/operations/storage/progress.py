@@ -39,7 +39,7 @@ from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.helper.status import describe_start_problem
-from etcd_operator.core.kube.names import REPLACE_VOLUME, SKIP_ADMISSION_CHECK
+from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT, REPLACE_VOLUME
 from etcd_operator.core.problem import sentences
 
 
@@ -100,7 +100,7 @@ def _volume_check_problem(state: ClusterState) -> str | None:
         f"No member is replaced, because pod {pod.name} has not got a volume of {volume}.",
         cause,
         f"Run 'kubectl describe pvc {pod.name}-data', and correct spec.storage. The check needs one more claim than "
-        f"the members. To skip it, set the annotation {SKIP_ADMISSION_CHECK} to true.",
+        f"the members. To skip it, set the annotation {ALLOW_UNCHECKED_REPLACEMENT} to true.",
     )
 
 

@@ -31,7 +31,7 @@ from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.managed_fields import field_set_at
-from etcd_operator.core.kube.names import REPLACE_VOLUME, SKIP_ADMISSION_CHECK, STORAGE_REQUEST
+from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT, REPLACE_VOLUME, STORAGE_REQUEST
 from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.snapshot.space import required_bytes
@@ -187,7 +187,7 @@ def _describe_lack_of_space(state: ClusterState, claims: Iterable[Claim]) -> str
 def needs_volume_check(state: ClusterState) -> bool:
     """Whether the members must move to a kind of volume that none of them has yet. It may be impossible to get."""
     bound = {member for member, claim in member_claims(state).items() if claim.is_bound}
-    is_skipped = state.observed.cluster.metadata.annotations.get(SKIP_ADMISSION_CHECK) == "true"
+    is_skipped = state.observed.cluster.metadata.annotations.get(ALLOW_UNCHECKED_REPLACEMENT) == "true"
     return bool(bound) and bound <= unsuitable_claims(state).keys() and not is_skipped
 
 
