@@ -80,6 +80,14 @@ class Forbidden(KubeError):
     def namespace_terminating(self) -> bool:
         return any(cause.get("reason") == "NamespaceTerminating" for cause in self.details.get("causes", ()))
 
+    @property
+    def expansion_unsupported(self) -> bool:
+        """Whether a claim has no StorageClass, or one that does not allow expansion.
+
+        The API server has no structured form of this error (plugin/pkg/admission/storage/persistentvolume/resize).
+        """
+        return "must support resize" in self.message
+
 
 class Unauthorized(KubeError):
     """401: the credentials were rejected, even after a reload."""

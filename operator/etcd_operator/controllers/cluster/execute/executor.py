@@ -29,7 +29,13 @@ from etcd_operator.controllers.cluster.resources.secrets import (
 )
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.etcd_errors import explain_etcd_error
-from etcd_operator.controllers.cluster.state.observation import Objects, copy_write, expansion_write, write_version
+from etcd_operator.controllers.cluster.state.observation import (
+    EXPANSION_UNSUPPORTED,
+    Objects,
+    copy_write,
+    expansion_write,
+    write_version,
+)
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.kube.compare import is_satisfied
@@ -95,8 +101,10 @@ class ClusterExecutor(Executor):
             results.append(result)
         return results
 
-    def record_handled(self, write: Write, message: str, retry_after: float) -> None:
-        problem = Problem(reason=Reason.API_REQUEST_FAILED, message=message)
+    def record_handled(
+        self, write: Write, message: str, retry_after: float, reason: str = Reason.API_REQUEST_FAILED
+    ) -> None:
+        problem = Problem(reason=reason, message=message)
         self.failed_writes.record_handled(write, problem, retry_after=retry_after, now=self.context.clock.monotonic())
 
     def has_handled_rejection(self, step: steps.Step) -> bool:
@@ -349,7 +357,9 @@ async def _expand_volume(executor: ClusterExecutor, step: steps.ExpandVolume) ->
         if isinstance(error, Forbidden) and error.namespace_terminating:
             raise
         log.info("claim.expansion_rejected", claim=step.claim, size=step.size, error=error.message)
-        executor.record_handled(expansion_write(step.uid), error.message, EXPANSION_RETRY_SECONDS)
+        is_unsupported = isinstance(error, Forbidden) and error.expansion_unsupported
+        reason = EXPANSION_UNSUPPORTED if is_unsupported else Reason.API_REQUEST_FAILED
+        executor.record_handled(expansion_write(step.uid), error.message, EXPANSION_RETRY_SECONDS, reason)
 
 
 async def _write_copy(executor: ClusterExecutor, step: steps.CopySecret | steps.DeleteCopy) -> None:

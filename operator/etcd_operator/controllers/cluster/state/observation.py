@@ -112,6 +112,10 @@ class Placement:
         return self.volume_node_state in UNAVAILABLE_NODE_STATES or self.pod_node_state in UNAVAILABLE_NODE_STATES
 
 
+#: The reason of a rejected expansion that a retry cannot fix. Other rejections, such as by a quota, may be temporary.
+EXPANSION_UNSUPPORTED = "ExpansionUnsupported"
+
+
 def expansion_write(claim_uid: str) -> Write:
     """Return the key of a claim's expansion in `Observation.handled_rejections`."""
     return Write(rule="", action="expand", uid=claim_uid)

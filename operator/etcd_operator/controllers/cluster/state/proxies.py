@@ -41,20 +41,30 @@ def is_login_open(state: ClusterState) -> bool:
     return is_served and applied.names.login in state.observed.objects.services
 
 
-def describe_outdated_login(state: ClusterState) -> str | None:
-    """Name the proxies that serve password logins with an old certificate or transport, or although they are disabled.
+def has_outdated_login(state: ClusterState) -> bool:
+    """Whether a proxy may serve password logins with an old certificate or transport, or although they are disabled."""
+    wanted = state.applied.login_digest
+    deployment = state.observed.objects.deployments.get(state.applied.names.proxy)
+    if deployment and deployment.template.annotations.get(LOGIN_DIGEST, wanted) != wanted:
+        return True
+    return bool(_pods_with_outdated_login(state))
 
-    A terminating pod counts only in the last case, because it merely keeps the connections that it has.
-    """
+
+def _pods_with_outdated_login(state: ClusterState) -> list[str]:
+    """A terminating pod counts only if logins are disabled, because it merely keeps the connections that it has."""
     wanted = state.applied.login_digest
     pods = active_proxy_pods(state) if wanted else _proxy_pods(state)
-    outdated = [pod.name for pod in pods if not pod.is_finished and pod.annotations.get(LOGIN_DIGEST, wanted) != wanted]
-    deployment = state.observed.objects.deployments.get(state.applied.names.proxy)
-    if not outdated and deployment and deployment.template.annotations.get(LOGIN_DIGEST, wanted) != wanted:
-        return f"Waiting to update the password logins of Deployment {deployment.name}."
-    if not outdated:
+    return [pod.name for pod in pods if not pod.is_finished and pod.annotations.get(LOGIN_DIGEST, wanted) != wanted]
+
+
+def describe_outdated_login(state: ClusterState) -> str | None:
+    """Name the proxies because of which `has_outdated_login` is true, or return `None`."""
+    if not has_outdated_login(state):
         return None
-    cause = "have previous settings for" if wanted else "still serve"
+    outdated = _pods_with_outdated_login(state)
+    if not outdated:
+        return f"Waiting to update the password logins of Deployment {state.applied.names.proxy}."
+    cause = "have previous settings for" if state.applied.login_digest else "still serve"
     return sentences(
         f"Waiting for these proxy pods to stop, because they {cause} password logins: {list_names(sorted(outdated))}.",
         proxy_problem(state) or "If this lasts, check their nodes.",

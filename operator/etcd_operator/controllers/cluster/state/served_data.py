@@ -54,8 +54,13 @@ def describe_refused_start(observed: Observation, applied: AppliedCluster) -> st
     return describe_refused_empty_start(observed)
 
 
+def may_start_empty(observed: Observation) -> bool:
+    """Whether no API server of an earlier EtcdCluster with this name may connect."""
+    return not any(_may_connect(use, observed.names) for use in observed.api_server_uses.items)
+
+
 def describe_refused_empty_start(observed: Observation) -> str | None:
-    """Return why a new cluster must not start without data, or `None` if it may."""
+    """Return why `may_start_empty` is false, or `None` if it is true."""
     return _describe_refusal(observed, "The cluster does not start empty.", lambda served: False)
 
 

@@ -2,8 +2,10 @@
 
 from dataclasses import replace
 from datetime import datetime, timedelta
+from enum import Enum, auto
 from itertools import takewhile
 
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.resources import (
     destination_digest,
@@ -47,6 +49,14 @@ START_GRACE_PERIOD = timedelta(minutes=1)
 STEADY_POLL_SECONDS, STARTUP_POLL_SECONDS, BLOCKED_POLL_SECONDS = 20.0, 2.0, 10.0
 
 
+class _Obstacle(Enum):
+    """Why the recorder cannot be created."""
+
+    NAME_CONFLICT = auto()
+    UNKNOWN_IMAGE = auto()
+    UNSHARED_CLAIM = auto()
+
+
 def plan_recorder(observed: Observation) -> tuple[Step, ...]:
     """Create, update or delete the recorder. A foreign Deployment with its name is left alone."""
     recorder, schedule, live = observed.recorder, observed.schedule, observed.recorder.deployment
@@ -54,7 +64,7 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return steps
     if (live and live.is_terminating) or not should_record(observed):
         return ()
-    if observed.cluster_spec is None or _describe_obstacle(observed):
+    if observed.cluster_spec is None or _find_obstacle(observed):
         return ()
     deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image)
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
@@ -91,19 +101,31 @@ def _has_name_conflict(observed: Observation) -> bool:
     return live is not None and all(owner.get("uid") != observed.schedule.metadata.uid for owner in owners)
 
 
-def _describe_obstacle(observed: Observation) -> str:
-    """Return why the recorder cannot be created, or ""."""
-    recorder, volume = observed.recorder, observed.schedule.spec.store.volume
+def _find_obstacle(observed: Observation) -> _Obstacle | None:
+    recorder = observed.recorder
     if _has_name_conflict(observed):
-        return f"Deployment {recorder_name(observed.schedule)} belongs to something else. Delete it."
+        return _Obstacle.NAME_CONFLICT
     if not recorder.image:
-        return "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
-    if volume and not (recorder.claim and "ReadWriteMany" in recorder.claim.spec.get("accessModes", ())):
-        return (
-            f"The recorder and the backups use PersistentVolumeClaim {volume.claim_name} at the same time. Use a claim"
-            " with the access mode ReadWriteMany, or an object store."
-        )
-    return ""
+        return _Obstacle.UNKNOWN_IMAGE
+    is_claim_shared = recorder.claim is not None and "ReadWriteMany" in recorder.claim.spec.get("accessModes", ())
+    if observed.schedule.spec.store.volume and not is_claim_shared:
+        return _Obstacle.UNSHARED_CLAIM
+    return None
+
+
+def _describe_obstacle(schedule: EtcdBackupSchedule, obstacle: _Obstacle) -> str:
+    match obstacle:
+        case _Obstacle.NAME_CONFLICT:
+            return f"Deployment {recorder_name(schedule)} belongs to something else. Delete it."
+        case _Obstacle.UNKNOWN_IMAGE:
+            return "The operator cannot determine the image for helper pods. Set AGENT_IMAGE in its Deployment."
+        case _Obstacle.UNSHARED_CLAIM:
+            volume = schedule.spec.store.volume
+            assert volume is not None
+            return (
+                f"The recorder and the backups use PersistentVolumeClaim {volume.claim_name} at the same time. Use a"
+                " claim with the access mode ReadWriteMany, or an object store."
+            )
 
 
 def find_extra_base(observed: Observation) -> Run | None:
@@ -198,8 +220,8 @@ def find_recording_problem(observed: Observation) -> Problem | None:
 def _describe_recorder(observed: Observation) -> Problem:
     recorder, name = observed.recorder, recorder_name(observed.schedule)
     pod, report = recorder.pod, recorder.report
-    if obstacle := _describe_obstacle(observed):
-        return not_recording(obstacle)
+    if obstacle := _find_obstacle(observed):
+        return not_recording(_describe_obstacle(observed.schedule, obstacle))
     if recorder.deployment and (failure := recorder.deployment.condition("ReplicaFailure")).status == "True":
         cause = f"Deployment {name} cannot create its pod: {failure.message[:MAX_CAUSE_CHARACTERS]}"
         return not_recording(sentences(cause, "Adjust that quota or policy, or set spec.resources."))

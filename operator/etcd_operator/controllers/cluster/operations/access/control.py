@@ -23,7 +23,7 @@ from etcd_operator.controllers.cluster.resources.secrets import binding_leaf
 from etcd_operator.controllers.cluster.state import access_control
 from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.proxies import describe_outdated_login
+from etcd_operator.controllers.cluster.state.proxies import has_outdated_login
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import signing_ca
 from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, Action, AuthChange, AuthStore
@@ -63,7 +63,7 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         return _start(state, store) if applied.wants_access_control else None
     changes = access_control.pending_auth_changes(state, store)
     if not applied.wants_access_control:
-        if describe_outdated_login(state):
+        if has_outdated_login(state):
             return None  # Without authentication, that endpoint would grant everything.
         return _send(state, changes) if changes else _stop(state, store)
     users = access_control.requested_users(state)

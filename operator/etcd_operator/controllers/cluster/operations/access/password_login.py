@@ -12,7 +12,12 @@ from etcd_operator.controllers.cluster.state.access_control import access_contro
 from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.passwords import desired_password
-from etcd_operator.controllers.cluster.state.proxies import describe_outdated_login, is_login_open, proxy_problem
+from etcd_operator.controllers.cluster.state.proxies import (
+    describe_outdated_login,
+    has_outdated_login,
+    is_login_open,
+    proxy_problem,
+)
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.controllers.cluster.state.trust import trusted_bundle
 from etcd_operator.core.etcd.config import TOKEN_KEY_FILE
@@ -46,7 +51,7 @@ def sync_login_certificate(state: ClusterState) -> Plan | None:
     if applied.password_login.enabled:
         return Plan.if_any(leaf_secret_steps(observed, applied, login_leaf(applied), {}))
     live = observed.objects.secrets.get(applied.names.login)
-    if live is None or not is_owned(observed, live) or describe_outdated_login(state):
+    if live is None or not is_owned(observed, live) or has_outdated_login(state):
         return None
     return Plan.of(Delete.of(live, "Password logins are disabled."))
 

@@ -7,13 +7,13 @@ from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.resources.records import empty_start_entry
 from etcd_operator.controllers.cluster.state.applied.cluster import applied_for_new_bootstrap
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.served_data import describe_refused_empty_start
+from etcd_operator.controllers.cluster.state.served_data import may_start_empty
 
 
 def start_empty(state: ClusterState) -> Plan | None:
     """Begin an ordinary bootstrap, for `spec.bootstrap.startEmptyIfNoBackup`. One write records both."""
     observed, url = state.observed, state.observed.initial_data.empty_store
-    if not url or not state.applied.awaits_backup or describe_refused_empty_start(observed):
+    if not url or not state.applied.awaits_backup or not may_start_empty(observed):
         return None
     applied = replace(
         applied_for_new_bootstrap(observed), empty_start=empty_start_entry(observed.cluster.spec.bootstrap)

@@ -21,8 +21,8 @@ from etcd_operator.controllers.cluster.operations.storage.replacement import (
     unprovisioned_claims,
 )
 from etcd_operator.controllers.cluster.operations.storage.volume_change import (
-    describe_refusal,
     describe_volume,
+    find_refusal,
     is_change_approved,
     is_permanent,
     is_template_outdated,
@@ -52,7 +52,7 @@ CHECK_RETRY_INTERVAL = timedelta(seconds=30)
 def check_new_volumes(state: ClusterState) -> Plan | None:
     """Run the pod that checks the requested volume. It stays as the proof until a member has such a volume."""
     pod = state.observed.objects.other_pods.get(state.applied.names.volume_check)
-    is_needed = needs_volume_check(state) and not describe_refusal(state)
+    is_needed = needs_volume_check(state) and find_refusal(state) is None
     if pod is None:
         storage = wanted_storage(state.observed)
         reason = f"Checking that a volume of {describe_volume(storage)} can be provisioned."

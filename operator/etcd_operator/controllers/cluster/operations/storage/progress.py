@@ -1,5 +1,6 @@
 """Describes the progress of a volume change, and what the user must do if it is blocked."""
 
+from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.membership.changes import (
     describe_membership_change,
@@ -17,15 +18,17 @@ from etcd_operator.controllers.cluster.operations.storage.replacement import (
 )
 from etcd_operator.controllers.cluster.operations.storage.retention import unexpired_directories
 from etcd_operator.controllers.cluster.operations.storage.volume_change import (
-    describe_refusal,
+    Refusal,
     describe_volume,
     desired_size,
     expanding_claims,
+    find_refusal,
     is_change_approved,
     is_changing_volumes,
     is_permanent,
     member_claims,
     named_claims,
+    needed_volume_bytes,
     needs_volume_check,
     recent_rejection,
     replacement_cause,
@@ -46,7 +49,7 @@ from etcd_operator.core.problem import sentences
 def describe_volume_change(state: ClusterState) -> str | None:
     """Describe the progress of the volume change, or return `None` if there is none."""
     storage = wanted_storage(state.observed)
-    if needs_volume_check(state) and not is_change_approved(state) and not describe_refusal(state):
+    if needs_volume_check(state) and not is_change_approved(state) and find_refusal(state) is None:
         return f"Checking that a volume of {describe_volume(storage)} can be provisioned."
     if not is_changing_volumes(state):
         return None
@@ -75,7 +78,7 @@ def describe_volume_problem(state: ClusterState) -> str | None:
     """Return why the volume change needs the user's action, or `None` if it does not."""
     if not state.applied.bootstrapped:
         return None
-    if problem := _full_volume_problem(state) or describe_refusal(state) or _volume_check_problem(state):
+    if problem := _full_volume_problem(state) or _describe_refusal(state) or _volume_check_problem(state):
         return problem
     if state.is_active(OperationName.MEMBERSHIP_CHANGE):
         return None
@@ -88,6 +91,24 @@ def describe_volume_problem(state: ClusterState) -> str | None:
             return f"PersistentVolumeClaim {claim.name} cannot be expanded: {sentences(rejection.message)}"
     problems = (_replacement_problem(state, member) for member in members_to_replace(state))
     return next(filter(None, problems), None)
+
+
+def _describe_refusal(state: ClusterState) -> str | None:
+    storage = wanted_storage(state.observed)
+    match find_refusal(state):
+        case Refusal.ONLY_MEMBER:
+            return (
+                f"The only member cannot move to a volume of {describe_volume(storage)}, because no other member "
+                "would have its data. Set spec.members to 3 until all volumes are replaced, or revert spec.storage."
+            )
+        case Refusal.LACK_OF_SPACE:
+            needed = Quantity.from_bytes(needed_volume_bytes(state))
+            return (
+                f"The data does not fit into spec.storage.size ({storage.size_or_default}). With its logs and room for "
+                f"a restore, a member needs {needed}. Raise the size, or defragment."
+            )
+        case None:
+            return None
 
 
 def _volume_check_problem(state: ClusterState) -> str | None:

@@ -6,11 +6,11 @@ place, `claim_template` prepares new volumes, and `replacement` moves the member
 
 from collections.abc import Iterable
 from datetime import timedelta
+from enum import Enum, auto
 
 from etcd_operator.api.cluster.defragmentation import MAX_REQUEST_CHARACTERS
 from etcd_operator.api.cluster.spec import StorageSpec
 from etcd_operator.api.cluster.status import VolumeReplacement
-from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.cluster.operations.membership.changes import desired_member_names
 from etcd_operator.controllers.cluster.resources.stateful_set import storage_request
 from etcd_operator.controllers.cluster.state.applied.quota import largest_database_bytes
@@ -24,7 +24,7 @@ from etcd_operator.controllers.cluster.state.applied.volume_sizes import (
     wanted_storage,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.controllers.cluster.state.observation import expansion_write
+from etcd_operator.controllers.cluster.state.observation import EXPANSION_UNSUPPORTED, expansion_write
 from etcd_operator.controllers.cluster.state.records.cluster import has_data_of_other_cluster
 from etcd_operator.core.etcd.wal_size import TYPICAL_WAL_BYTES
 from etcd_operator.core.helper.pod import Purpose, task_of
@@ -36,13 +36,15 @@ from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.snapshot.space import required_bytes
 
-#: Part of the API server's error for a claim that has no StorageClass, or one that does not allow expansion
-#: (plugin/pkg/admission/storage/persistentvolume/resize). Other rejections, such as by a quota, may be temporary.
-EXPANSION_UNSUPPORTED_MESSAGE = "must support resize"
-
-
 #: How long a requested replacement can wait. Later, the user may no longer want to give up the volume.
 REQUEST_TIMEOUT = timedelta(minutes=10)
+
+
+class Refusal(Enum):
+    """Why the members cannot move to the wanted volumes."""
+
+    ONLY_MEMBER = auto()
+    LACK_OF_SPACE = auto()
 
 
 def is_changing_volumes(state: ClusterState) -> bool:
@@ -125,7 +127,7 @@ def replacement_request(state: ClusterState) -> VolumeReplacement | None:
 def replacement_cause(state: ClusterState, member: str) -> str | None:
     """Return why the member must move to a new volume, or `None` if it need not or may not."""
     claim, storage = member_claims(state).get(member), wanted_storage(state.observed)
-    if claim and member in requested_claims(state) and not _describe_lack_of_space(state, [claim]):
+    if claim and member in requested_claims(state) and not _would_lack_space(state, [claim]):
         return f"A new volume was requested with the annotation {REPLACE_VOLUME}."
     if claim is None or not is_change_approved(state):
         return None
@@ -153,35 +155,30 @@ def is_change_approved(state: ClusterState) -> bool:
     """Whether the members may move to volumes with the size and the StorageClass in the spec."""
     pod = volume_check_pod(state)
     has_passed = pod is not None and isinstance(helper_status(pod), Succeeded)
-    return describe_refusal(state) is None and (has_passed or not needs_volume_check(state))
+    return find_refusal(state) is None and (has_passed or not needs_volume_check(state))
 
 
-def describe_refusal(state: ClusterState) -> str | None:
+def find_refusal(state: ClusterState) -> Refusal | None:
     """Return why the members cannot move to the wanted volumes, or `None` if they can."""
-    spec = state.observed.cluster.spec
     claims = [claim for claim in unsuitable_claims(state).values() if claim.is_bound]
-    if claims and spec.members == 1:
-        volume = describe_volume(wanted_storage(state.observed))
-        return (
-            f"The only member cannot move to a volume of {volume}, because no other member "
-            "would have its data. Set spec.members to 3 until all volumes are replaced, or revert spec.storage."
-        )
-    return _describe_lack_of_space(state, [*claims, *requested_claims(state).values()])
+    if claims and state.observed.cluster.spec.members == 1:
+        return Refusal.ONLY_MEMBER
+    if _would_lack_space(state, [*claims, *requested_claims(state).values()]):
+        return Refusal.LACK_OF_SPACE
+    return None
 
 
-def _describe_lack_of_space(state: ClusterState, claims: Iterable[Claim]) -> str | None:
-    """Explain that new volumes would be smaller than these and too small. Another tool may have expanded them."""
+def _would_lack_space(state: ClusterState, claims: Iterable[Claim]) -> bool:
+    """Whether new volumes would be smaller than these and too small. Another tool may have expanded them."""
     size = wanted_storage(state.observed).size_or_default
     is_smaller = any(size < (claim_capacity(claim) or size) for claim in claims)
-    # During a restore, a volume has the current data, the download and the restored data.
+    return is_smaller and size.bytes < needed_volume_bytes(state)
+
+
+def needed_volume_bytes(state: ClusterState) -> int:
+    """Return the space that a member needs. During a restore, it also has the download and the restored data."""
     database_bytes = largest_database_bytes(state.observed)
-    needed_bytes = database_bytes + required_bytes(database_bytes) + TYPICAL_WAL_BYTES
-    if is_smaller and size.bytes < needed_bytes:
-        return (
-            f"The data does not fit into spec.storage.size ({size}). With its logs and room for a restore, a member "
-            f"needs {Quantity.from_bytes(needed_bytes)}. Raise the size, or defragment."
-        )
-    return None
+    return database_bytes + required_bytes(database_bytes) + TYPICAL_WAL_BYTES
 
 
 def needs_volume_check(state: ClusterState) -> bool:
@@ -206,7 +203,7 @@ def recent_rejection(state: ClusterState, claim: Claim) -> Problem | None:
 
 def is_permanent(rejection: Problem) -> bool:
     """Whether the rejection means that the volume does not support expansion."""
-    return EXPANSION_UNSUPPORTED_MESSAGE in rejection.message
+    return rejection.reason == EXPANSION_UNSUPPORTED
 
 
 def cannot_expand(state: ClusterState, claim: Claim) -> bool:

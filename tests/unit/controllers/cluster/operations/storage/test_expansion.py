@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.base import Condition
+from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.operations.common.steps import (
     AddMember,
     Annotate,
@@ -18,7 +19,12 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
 from etcd_operator.controllers.cluster.operations.healing.grace_period import choose_remediation
 from etcd_operator.controllers.cluster.operations.storage.progress import describe_volume_problem
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
-from etcd_operator.controllers.cluster.state.observation import Observation, Placement, expansion_write
+from etcd_operator.controllers.cluster.state.observation import (
+    EXPANSION_UNSUPPORTED,
+    Observation,
+    Placement,
+    expansion_write,
+)
 from etcd_operator.core.etcd.errors import ErrorKind
 from etcd_operator.core.etcd.model import Member, MemberList
 from etcd_operator.core.kube import names as n
@@ -71,8 +77,10 @@ def larger(members: int = 3, **spec: Any) -> Observation:
 
 def with_rejected_resize(observed: Observation, message: str = RESIZE_UNSUPPORTED, *members: str) -> Observation:
     """Record that the API server rejected the expansion of these members' claims (default: all)."""
+    is_unsupported = Forbidden(status=403, reason="Forbidden", message=message).expansion_unsupported
+    problem = Problem(reason=EXPANSION_UNSUPPORTED if is_unsupported else "", message=message)
     answers = {
-        expansion_write(claim.uid): Rejection(problem=Problem(reason="", message=message), retry_due=False)
+        expansion_write(claim.uid): Rejection(problem=problem, retry_due=False)
         for name, claim in observed.objects.claims.items()
         if not members or name.removeprefix("data-") in members
     }
