@@ -35,12 +35,11 @@ Name = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdCluster.")]
 OptionalName = Annotated[str | None, Argument(metavar="NAME", help="Name of the EtcdCluster. Default: all.")]
 AllNamespaces = Annotated[bool, Option("--all-namespaces", "-A", help="List across all namespaces.")]
 Format = Annotated[Output | None, Option("--output", "-o", help="Print the result in this format.")]
-Wait = Annotated[bool, Option("--wait", help="Show the progress until the operation ends.")]
-Timeout = Annotated[str, Option(metavar="DURATION", help="Time limit for --wait. The operation is not canceled.")]
+Wait = Annotated[bool, Option(help="Show the progress until the operation ends.")]
+Timeout = Annotated[str, Option(metavar="DURATION", help="How long to wait. The operation continues afterward.")]
 DryRun = Annotated[bool, Option("--dry-run", help="Validate and print the manifest without changing anything.")]
 Yes = Annotated[bool, Option("--yes", "-y", help="Do not ask for confirmation.")]
 Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration.")]
-WaitByDefault = Annotated[bool, Option(help="Show the progress until the operation ends.")]
 StoreFile = Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")]
 Schedule = Annotated[
     str | None, Option(metavar="NAME", help="Read the store of this EtcdBackupSchedule. Default: the cluster's.")
@@ -208,7 +207,7 @@ def backup(
     identity_secret: Annotated[
         str | None, Option(metavar="SECRET", help="Secret with an age private key, for --verify Restore.")
     ] = None,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -308,7 +307,7 @@ def restore(
     safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore.")] = True,
     identity_secret: IdentitySecret = None,
     yes: Yes = False,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -399,7 +398,7 @@ def undelete(
     restore_name: Annotated[str | None, Option("--name", help="Name of the EtcdKeyRestore.")] = None,
     identity_secret: IdentitySecret = None,
     yes: Yes = False,
-    wait: WaitByDefault = True,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: Annotated[bool, Option("--dry-run", help="End after the preview.")] = False,
     output: Format = None,
@@ -453,15 +452,15 @@ def recover(
         bool, Option("--accept-data-loss", help="Continue even if another member may have newer data.")
     ] = False,
     yes: Yes = False,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
     """Recover from a permanent loss of quorum.
 
-    Writes that reached no surviving member are lost. With --wait, the request is removed from spec.recovery when the
-    operator has completed or rejected it.
+    Writes that reached no surviving member are lost. If the command waits until the operator has completed or rejected
+    the request, it removes the request from spec.recovery.
     """
     from kubectl_etcd.commands.recover import recover_quorum
 
@@ -473,7 +472,7 @@ def recover(
 def restart(
     ctx: Context,
     name: Name,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -489,7 +488,7 @@ def replace(
     ctx: Context,
     member: Annotated[str, Argument(metavar="MEMBER", help="Name of the member, such as sample-1.")],
     yes: Yes = False,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -525,14 +524,14 @@ def downgrade(
         str | None, Option(help="New spec.image.repository. Required if the current one has a tag or digest.")
     ] = None,
     yes: Yes = False,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
     """Downgrade etcd by one minor version.
 
-    Take a backup first. With --wait, spec.allowDowngradeTo is removed when the downgrade is complete.
+    Take a backup first. If the command waits until the downgrade is complete, it removes spec.allowDowngradeTo.
     """
     from kubectl_etcd.commands.downgrade import cancel_downgrade, start_downgrade
 
@@ -549,7 +548,7 @@ def downgrade(
 def defrag(
     ctx: Context,
     name: Name,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -569,7 +568,7 @@ def rotate_ca(
         bool, Option("--force", help="Continue the current client CA rotation without waiting for ApiServerBindings.")
     ] = False,
     yes: Yes = False,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -588,7 +587,7 @@ def rotate_ca(
 def pause(
     ctx: Context,
     name: Name,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -610,7 +609,7 @@ def hibernate(
         bool, Option("--force", help="Hibernate despite ApiServerBindings, running backups and unhealthy members.")
     ] = False,
     yes: Yes = False,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -628,14 +627,14 @@ def hibernate(
 def resume(
     ctx: Context,
     name: Name,
-    wait: Wait = False,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
     """Start a hibernated cluster, and let the operator change a paused cluster again.
 
-    With --wait, the command ends when the cluster is ready.
+    The command waits until the cluster is ready.
     """
     from kubectl_etcd.commands.maintenance import resume_cluster
 
@@ -722,7 +721,7 @@ def migrate_start(
     fence_timeout: Annotated[
         str | None, Option(metavar="DURATION", help="Cancel a cutover that takes longer than this. Default: 10m.")
     ] = None,
-    wait: WaitByDefault = True,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -767,7 +766,7 @@ def migrate_cutover(
     ctx: Context,
     migration: Migration,
     yes: Yes = False,
-    wait: WaitByDefault = True,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -786,7 +785,7 @@ def migrate_cutover(
 def migrate_cancel(
     ctx: Context,
     migration: Migration,
-    wait: WaitByDefault = True,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
@@ -805,7 +804,7 @@ def migrate_retire(
     ctx: Context,
     binding: Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration and its ApiServerBinding.")],
     yes: Yes = False,
-    wait: WaitByDefault = True,
+    wait: Wait = True,
     timeout: Timeout = DEFAULT_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,

@@ -151,7 +151,7 @@ def test_report_includes_bindings_in_other_namespaces(plugin: Plugin, kubectl: K
 
 @pytest.mark.slow
 def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--recipient", RECIPIENT)
+    plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--recipient", RECIPIENT, "--no-wait")
     set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
     assert RECIPIENT in plugin.run("backup", "a", "--dry-run")
     assert re.search(r"ENCRYPTED.*\n.* yes ", plugin.run("backups", "a"))
@@ -161,7 +161,7 @@ def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, k
 
 @pytest.mark.slow
 def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--claim", "backups", "--name", "b")
+    plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--no-wait")
     set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
     set_status(kubectl, "etcdcluster/a", lost_quorum_status())
     before = stored(kubectl)
@@ -173,7 +173,7 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
         refused = plugin.try_run(*line.split(), stdin="a\n")
         assert refused.returncode == 1
         assert "Pass --yes" in refused.stderr
-        assert change in plugin.run(*line.split(), "--dry-run", "--wait")
+        assert change in plugin.run(*line.split(), "--dry-run")
     assert stored(kubectl) == before
 
 
@@ -185,15 +185,15 @@ def test_downgrade_is_requested_and_canceled(plugin: Plugin, kubectl: Kubectl) -
 
     assert "Pass --yes" in plugin.try_run("downgrade", "a", "--version", "3.6.16").stderr
     assert requested() == ("3.7.3", None)
-    plugin.run("downgrade", "a", "--version", "3.6.16", "--yes")
+    plugin.run("downgrade", "a", "--version", "3.6.16", "--yes", "--no-wait")
     assert requested() == ("3.6.16", "3.6")
-    plugin.run("downgrade", "a", "--cancel")
+    plugin.run("downgrade", "a", "--cancel", "--no-wait")
     assert requested() == ("3.7.3", None)
 
 
 @pytest.mark.slow
 def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl) -> None:
-    command = ("rotate-ca", "a", "--ca", "client", "--force", "--yes")
+    command = ("rotate-ca", "a", "--ca", "client", "--force", "--yes", "--no-wait")
     assert_one_line_error(plugin.try_run(*command), "has no client CA rotation")
     rotation = {"id": "0123456789abcdef", "outdatedBindings": ["tenant/api"]}
     set_status(kubectl, "etcdcluster/a", {"clientCARotation": rotation})
@@ -205,7 +205,7 @@ def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl)
 def test_confirmation_requires_the_name(plugin: Plugin, kubectl: Kubectl) -> None:
     for answer in ("y", "a"):
         with terminal_with(answer) as stdin:
-            command = plugin.command("rotate-ca", "a", "--ca", "peer")
+            command = plugin.command("rotate-ca", "a", "--ca", "peer", "--no-wait")
             subprocess.run(command, env=plugin.environment, stdin=stdin, timeout=120, check=False)
         assert (ROTATE_PEER in stored(kubectl)) == (answer == "a")
 
@@ -213,7 +213,7 @@ def test_confirmation_requires_the_name(plugin: Plugin, kubectl: Kubectl) -> Non
 @pytest.mark.slow
 @pytest.mark.parametrize("line", ["pause a", "restart a", "rotate-ca a --ca peer --yes"])
 def test_wait_does_not_trust_a_status_from_before_the_request(plugin: Plugin, line: str) -> None:
-    result = plugin.try_run(*line.split(), "--wait", "--timeout", "1s")
+    result = plugin.try_run(*line.split(), "--timeout", "1s")
     assert result.returncode == 1
     assert "Stopped waiting" in result.stderr
 
@@ -221,7 +221,7 @@ def test_wait_does_not_trust_a_status_from_before_the_request(plugin: Plugin, li
 @pytest.mark.slow
 def test_rejected_recovery_is_withdrawn(plugin: Plugin, kubectl: Kubectl) -> None:
     set_status(kubectl, "etcdcluster/a", lost_quorum_status())
-    with running(plugin, "recover", "a", "--member", "a-2", "--yes", "--wait", "--timeout", "2m") as output:
+    with running(plugin, "recover", "a", "--member", "a-2", "--yes", "--timeout", "2m") as output:
         assert any("recovery requested" in line for line in output)
         assert "forceFrom" in stored(kubectl)
         rejection = condition("Progressing", "RecoveryRejected", "Member a-0 may have newer data.")
@@ -260,10 +260,10 @@ def test_hibernated_cluster_accepts_no_requests_until_it_is_resumed(plugin: Plug
     def mode() -> str:
         return kubectl.ok("get", "etcdcluster/a", "-o", "jsonpath={.spec.hibernation}")
 
-    plugin.run("hibernate", "a", "--force", "--yes")
+    plugin.run("hibernate", "a", "--force", "--yes", "--no-wait")
     assert mode() == "Forced"
     set_status(kubectl, "etcdcluster/a", {"phase": "Hibernated", "conditions": [condition("Available", "Hibernated")]})
     for line in ("restart a", "backup a --claim x", "ctl a -- get x"):
         assert_one_line_error(plugin.try_run(*line.split()), "a is hibernated")
-    plugin.run("resume", "a")
+    plugin.run("resume", "a", "--no-wait")
     assert mode() == "Disabled"

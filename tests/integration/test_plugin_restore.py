@@ -74,7 +74,7 @@ def test_file_is_uploaded_and_its_claim_is_announced(
     plugin: Plugin, kubectl: Kubectl, volume: Path, snapshot: Path
 ) -> None:
     snapshot.write_bytes(gzip.compress(snapshot.read_bytes()))
-    result = plugin.try_run("restore", "a", "--from-file", snapshot, "--name", "r", "--yes", "-o", "json")
+    result = plugin.try_run("restore", "a", "--from-file", snapshot, "--name", "r", "--yes", "--no-wait", "-o", "json")
     assert result.returncode == 0, result.stderr
     location = json.loads(result.stdout)["spec"]["from"]
     claim = location["store"]["volume"]["claimName"]
@@ -95,7 +95,7 @@ def test_upload_can_meet_the_limits_of_the_namespace(plugin: Plugin, kubectl: Ku
         kubectl.ok("apply", "-f", "-", stdin={**limit_range, "spec": {"limits": limits}})
 
     snapshot.write_bytes(zlib.compress(snapshot.read_bytes()))
-    command = ("restore", "a", "--from-file", snapshot, "--yes")
+    command = ("restore", "a", "--from-file", snapshot, "--yes", "--no-wait")
     limit(cpu="500m")
     assert_one_line_error(plugin.try_run(*command, "--dry-run"), "pass --storage-class or --storage-size")
     assert_one_line_error(plugin.try_run(*command, "--storage-size=1Ki"), "too small")
@@ -113,7 +113,7 @@ def test_upload_can_meet_the_limits_of_the_namespace(plugin: Plugin, kubectl: Ku
 
 @pytest.mark.usefixtures("volume")
 def test_claim_without_a_safety_snapshot_is_deleted_afterward(plugin: Plugin, kubectl: Kubectl, snapshot: Path) -> None:
-    flags = ("--name", "r", "--no-safety-snapshot", "--yes", "--wait", "--timeout", "1m")
+    flags = ("--name", "r", "--no-safety-snapshot", "--yes", "--timeout", "1m")
     with running(plugin, "restore", "a", "--from-file", str(snapshot), *flags) as output:
         assert any("etcdrestore/r created" in line for line in output)
         assert "PersistentVolumeClaim" in remaining(kubectl)

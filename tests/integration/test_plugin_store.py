@@ -96,7 +96,7 @@ def restore(plugin: Plugin, *flags: str | Path) -> tuple[Manifest, str]:
 
 @pytest.mark.usefixtures("recording")
 def test_latest_includes_the_recorded_writes(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--name=s-20300101-0000")
+    plugin.run("backup", "a", "--name=s-20300101-0000", "--no-wait")
     set_status(kubectl, "etcdbackup/s-20300101-0000", {"phase": "Completed", "revision": 1002})
     set_status(kubectl, "etcdcluster/a", lost_quorum_status("DataMissing"))
     source, text = restore(plugin, "--latest")
@@ -136,7 +136,7 @@ def test_user_who_may_not_create_pods_restores_without_a_preview(plugin: Plugin,
 
 @pytest.mark.usefixtures("recording")
 def test_later_backup_in_another_store_is_not_ignored(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--claim=elsewhere", "--name=later")
+    plugin.run("backup", "a", "--claim=elsewhere", "--name=later", "--no-wait")
     status = {"phase": "Completed", "clusterID": "e1", "revision": 2000, "keys": 100}
     set_status(kubectl, "etcdbackup/later", status | {"startedAt": timestamp(datetime.now(UTC) + timedelta(minutes=1))})
     refusal = plugin.try_run("restore", "a", "--latest", "--yes")

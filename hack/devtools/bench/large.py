@@ -191,7 +191,7 @@ class _Run:
 
     def plugin(self, *arguments: str) -> None:
         plugin = Plugin(self.cluster.kubeconfig, NAMESPACE, 2 * OPERATION_TIMEOUT_SECONDS)
-        plugin.run(*arguments, "--wait", f"--timeout={OPERATION_TIMEOUT_SECONDS}s")
+        plugin.run(*arguments, f"--timeout={OPERATION_TIMEOUT_SECONDS}s")
 
     def scale(self, members: int) -> None:
         def has_scaled(etcd: kube.Manifest) -> bool:

@@ -13,9 +13,11 @@ from kubectl_etcd.cluster.objects import R, Resource
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ChangeOptions
 from kubectl_etcd.model.members import is_hibernated
-from kubectl_etcd.model.progress import WAITING_FOR_OPERATOR, Progress
+from kubectl_etcd.model.progress import OPERATOR_IS_SILENT, WAITING_FOR_OPERATOR, Progress
 
 POLL_SECONDS = 1.5
+#: How long a request can go unnoticed before the user is told to check the operator.
+_SILENCE_SECONDS = 30
 _FIELD_MANAGER = "--field-manager=kubectl-etcd"
 _USER_METADATA = ("name", "namespace", "labels", "annotations")
 
@@ -106,7 +108,7 @@ def finish(
     verb: str,
     check: Callable[[R], Progress],
 ) -> R | None:
-    """Print the result of `create` or `patch`. With --wait, follow the object until `check` reports the end.
+    """Print the result of `create` or `patch`. Without --no-wait, follow the object until `check` reports the end.
 
     Returns:
         The final object, or None if the command did not wait.
@@ -132,15 +134,31 @@ def wait(
     check: Callable[[R], Progress],
     seconds: float,
     *,
-    after_timeout: str = "The request remains active.",
+    outcome: str = "The operation continues.",
 ) -> Manifest:
     """Poll the object until `check` reports the end, print each change of progress, and return the final object.
 
     `check` is called only if status.observedGeneration matches metadata.generation.
+    `outcome` tells the user what it means if the time is up, or if they press Ctrl-C.
     Raises `CommandError` if the operation fails, the object is deleted, or the time is up.
     """
+    stopped = f"Stopped waiting for {kind.info.kind} {written['metadata']['name']}"
+    try:
+        final = _poll(kubectl, kind, written, check, seconds)
+    except KeyboardInterrupt:
+        terminal.note(f"\n{stopped}. {outcome}")
+        raise
+    if final is None:
+        raise CommandError(f"{stopped} after {seconds:g}s. {outcome}")
+    return final
+
+
+def _poll(
+    kubectl: Kubectl, kind: type[R], written: Manifest, check: Callable[[R], Progress], seconds: float
+) -> Manifest | None:
+    """Return the final object, or None if the time is up."""
     name = written["metadata"]["name"]
-    started = time.monotonic()
+    started = last_response = time.monotonic()
     with terminal.status_lines() as show:
         while True:
             try:
@@ -157,10 +175,15 @@ def wait(
                 if error.reason == "Forbidden":
                     raise CommandError(f"The request was submitted, but its progress cannot be read: {error}") from None
                 progress = Progress(f"Retrying after an error: {error}")
-            elapsed = time.monotonic() - started
+            now = time.monotonic()
+            if progress != WAITING_FOR_OPERATOR:
+                last_response = now
+            elif now - last_response >= _SILENCE_SECONDS:
+                progress = OPERATOR_IS_SILENT
+            elapsed = now - started
             show(elapsed, progress.message)
             if progress.done:
                 return manifest
             if elapsed >= seconds:
-                raise CommandError(f"Stopped waiting for {kind.info.kind} {name} after {seconds:g}s. {after_timeout}")
+                return None
             time.sleep(min(POLL_SECONDS, seconds - elapsed))

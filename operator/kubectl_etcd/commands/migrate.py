@@ -125,7 +125,7 @@ def _render(kubectl: Kubectl, migration: EtcdMigration) -> str:
 
 
 def _report(kubectl: Kubectl, migration: EtcdMigration | None, options: ChangeOptions) -> None:
-    """Print the migration's status after --wait, unless the user passed --output."""
+    """Print the migration's status after the wait, unless the user passed --output."""
     if migration and not options.output:
         print(f"\n{_render(kubectl, migration)}", flush=True)
 
@@ -155,7 +155,7 @@ def cut_over(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
 def _prepare_cutover(kubectl: Kubectl, manifest: Manifest, options: ChangeOptions) -> EtcdMigration:
     """Ask for confirmation, and return the migration in a state in which setting spec.cutover starts a cutover."""
     outcome = "No cutover was requested."
-    wait = partial(changes.wait, kubectl, EtcdMigration, seconds=options.timeout_seconds, after_timeout=outcome)
+    wait = partial(changes.wait, kubectl, EtcdMigration, seconds=options.timeout_seconds, outcome=outcome)
     migration = objects.parse(EtcdMigration, manifest)
     name = migration.metadata.name
     if not migrations.is_current(migration) or migration.status.phase == "Checking":

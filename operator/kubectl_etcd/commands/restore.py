@@ -86,6 +86,7 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
         # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
         cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
         removed = progress.Progress("The earlier request was removed.", done=True)
-        changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds)
+        outcome = "No rollback was requested."
+        changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds, outcome=outcome)
     result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)

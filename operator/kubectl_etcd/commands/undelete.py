@@ -49,7 +49,7 @@ def undelete_keys(
             created,
             preview_progress,
             options.timeout_seconds,
-            after_timeout="No key was written.",
+            outcome="No key was written.",
         )
         restore = objects.parse(EtcdKeyRestore, manifest)
         preview = restore.status.preview

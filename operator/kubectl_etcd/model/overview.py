@@ -226,18 +226,18 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     if cluster.spec.storage.medium == "Memory":
         # A cluster that stores its data in memory supports neither a quorum recovery nor an in-place restore.
         if Reason.NO_LEADER in reasons:
-            yield "Take a backup that the operator can restore", f"etcd backup {name} --wait"
+            yield "Take a backup that the operator can restore", f"etcd backup {name}"
         yield "Choose a backup to restore to a new cluster", f"etcd backups {name}"
         return
     if Reason.VOLUME_FAILED in reasons:
         return  # The data may be intact, and the status says how to repair the volume.
     if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover {name}"):
-        yield "Only if the failed members cannot return, recover from a survivor", f"{command} --wait"
+        yield "Only if the failed members cannot return, recover from a survivor", command
     # A schedule's store can have backups even if all EtcdBackups were lost.
     if overview.schedules or latest_backup(overview.backups or ()):
         # A restore waits for its safety snapshot unless a member responds, or all volumes are empty.
         flag = "" if Reason.NO_LEADER in reasons or reasons == {Reason.DATA_MISSING} else " --no-safety-snapshot"
-        yield "Only if the data of all members is lost, restore a backup", f"etcd restore {name} --latest{flag} --wait"
+        yield "Only if the data of all members is lost, restore a backup", f"etcd restore {name} --latest{flag}"
 
 
 def as_document(overview: Overview) -> Manifest:

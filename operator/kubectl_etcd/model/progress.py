@@ -1,4 +1,4 @@
-"""Decides when `--wait` ends. The functions raise `OperationError` if the operation has failed.
+"""Decides when a command stops waiting. The functions raise `OperationError` if the operation has failed.
 
 A restart or a CA rotation is requested with an annotation, which does not change metadata.generation. A Ready status
 can therefore be older than the request, so these operations also wait for restarted pods or new certificates.
@@ -32,6 +32,9 @@ class Progress:
 
 
 WAITING_FOR_OPERATOR = Progress("Waiting for the operator to process the request.")
+OPERATOR_IS_SILENT = Progress(
+    "The operator has not acted on the request yet. Use kubectl etcd status to check that it is running."
+)
 
 
 def _describe(resource: EtcdCluster | EtcdBackup | EtcdRestore) -> str:

@@ -99,7 +99,7 @@ def test_tenant_that_bound_after_the_base_keeps_its_prefix(etcd: Etcd, tenant: s
     asyncio.run(write())
     pass_a_moment()  # The recorder stores a segment every two seconds.
     assert len(etcd.cluster.list("etcdbackups", etcd.namespace)) == 1
-    Plugin(etcd.cluster.kubeconfig, etcd.namespace).run("restore", "a", "--latest", "--name=back", "--yes", "--wait")
+    Plugin(etcd.cluster.kubeconfig, etcd.namespace).run("restore", "a", "--latest", "--name=back", "--yes")
     wait_restore_state(etcd, "back", "Completed")
     wait_enforced(etcd)
     etcd.wait_status(

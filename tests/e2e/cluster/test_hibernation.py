@@ -35,19 +35,19 @@ def test_cluster_hibernates_only_if_forced_and_resumes_with_its_data(etcd: Etcd)
     plugin.run("ctl", "a", "--", "put", "key", "kept")
     before = identity(etcd)
 
-    refused = plugin.try_run("hibernate", "a", "--yes", "--wait", "--timeout", "1m")
+    refused = plugin.try_run("hibernate", "a", "--yes", "--timeout", "1m")
     assert refused.returncode == 1
     assert f"ApiServerBinding {etcd.namespace}/a" in refused.stderr
     assert etcd.condition("Available")["status"] == "True"
 
-    plugin.run("hibernate", "a", "--force", "--yes", "--wait", "--timeout", "2m")
+    plugin.run("hibernate", "a", "--force", "--yes", "--timeout", "2m")
     pods = etcd.cluster.list("pods", etcd.namespace)
     assert not [pod["metadata"]["name"] for pod in pods if pod["status"]["phase"] not in ("Succeeded", "Failed")]
     assert identity(etcd) == before
     wait_phase(etcd, "etcdbackupschedules", "Suspended")
     wait_phase(etcd, "apiserverbindings", "Pending")
 
-    plugin.run("resume", "a", "--wait", "--timeout", "3m")
+    plugin.run("resume", "a", "--timeout", "3m")
     assert identity(etcd) == before
     assert plugin.run("ctl", "a", "--", "get", "key", "--print-value-only").strip() == "kept"
     wait_phase(etcd, "etcdbackupschedules", "Active")

@@ -94,7 +94,7 @@ class ControlPlane:
     def run(self, command: str) -> None:
         program, plugin, *arguments = shlex.split(command)
         assert (program, plugin) == ("kubectl", "etcd"), command
-        self.plugin.run(*arguments, "--yes", "--wait")
+        self.plugin.run(*arguments, "--yes")
 
     def delete_namespace(self) -> None:
         """Delete the namespace with its volumes, and create it again."""

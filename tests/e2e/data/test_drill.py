@@ -249,7 +249,7 @@ def test_point_in_time_recovery_undoes_a_deletion(hosted: HostedApiServer, etcd:
             informer.wait(lambda names: not names, timeout=60)
         assert "Restorable" in plugin.run("backups", "a")
 
-        plugin.run("restore", "a", "--at", timestamp(target), "--name=undo", "--yes", "--wait")
+        plugin.run("restore", "a", "--at", timestamp(target), "--name=undo", "--yes")
         informer.wait(lambda names: names == everything, timeout=60)
     restored = {item["metadata"]["name"] for item in send_request(hosted, "GET", LOAD)["items"]} & acknowledged.keys()
     margin = timedelta(seconds=1)

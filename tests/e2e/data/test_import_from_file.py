@@ -15,7 +15,7 @@ from etcd_operator.core.kube.names import PURPOSE_LABEL
 
 pytestmark = pytest.mark.slow
 
-WAIT = ("--yes", "--wait", "--timeout", "5m")
+WAIT = ("--yes", "--timeout", "5m")
 
 
 def wait_until_uploads_are_gone(etcd: Etcd, plural: str) -> None:

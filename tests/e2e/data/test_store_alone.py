@@ -54,7 +54,7 @@ def test_backups_are_listed_verified_and_restored_from_the_store_alone(
         assert wait_restore_state(new, "back", "Completed")["backup"] == "friday"
         assert new.read("day") == "friday"
 
-        plugin.run("restore", new.name, "--store", file, "--from", "monday", "--no-safety-snapshot", "--yes", "--wait")
+        plugin.run("restore", new.name, "--store", file, "--from", "monday", "--no-safety-snapshot", "--yes")
         assert new.read("day") == "monday"
 
         data = next(

@@ -144,7 +144,7 @@ def test_command_in_the_status_recovers_from_a_power_cut(etcd: Etcd, local: Loca
     message = etcd.wait_condition("QuorumLost", "It is unknown whether a-1 has all acknowledged writes", timeout=120)
     (command,) = re.findall(r"'kubectl etcd (recover [^']+)'", message)
     assert command == f"recover a --member a-1 --accept-data-loss -n {etcd.namespace}"
-    Plugin(etcd.cluster.kubeconfig, etcd.namespace).run(*command.split(), "--yes", "--wait")
+    Plugin(etcd.cluster.kubeconfig, etcd.namespace).run(*command.split(), "--yes")
     etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
     assert etcd.status()["clusterID"] != cluster_id
     for member in before:

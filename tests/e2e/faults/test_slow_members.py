@@ -40,7 +40,7 @@ def test_slow_leader_loses_its_role_and_its_clients_until_it_gets_a_new_volume(e
         assert "per fsync" in plugin.run("status", "a")
         assert etcd.member_ids() == before
 
-        plugin.run("replace", slow, "--yes", "--wait")
+        plugin.run("replace", slow, "--yes")
         wait_members(etcd, 3)
         plugin.run("move-leader", "a", "--member", slow)
         etcd.wait_status(lambda status: status.get("leader") == slow, what=f"{slow} leads")

@@ -93,30 +93,30 @@ def test_backup_and_restore_without_client_tls(etcd: Etcd, plugin: Plugin, tmp_p
     etcd.create(members=1, tls={"client": {"mode": "Disabled"}})
     plugin.run("ctl", "a", "--", "put", "key", "before")
     check_snapshot(plugin, tmp_path / "a.db", b"before")
-    backup = json.loads(plugin.run("backup", "a", "--claim", "backups", "--wait", "-o", "json"))
+    backup = json.loads(plugin.run("backup", "a", "--claim", "backups", "-o", "json"))
     assert backup["status"]["phase"] == "Completed"
     assert backup["metadata"]["name"] in plugin.run("backups", "a")
     plugin.run("ctl", "a", "--separate-pod", "--", "put", "key", "after")
 
-    plugin.run("restore", "a", "--latest", "--no-safety-snapshot", "--yes", "--wait")
+    plugin.run("restore", "a", "--latest", "--no-safety-snapshot", "--yes")
     assert read(plugin, "key") == "before"
-    plugin.run("restore", "a", "--rollback", "--yes", "--wait")
+    plugin.run("restore", "a", "--rollback", "--yes")
     assert read(plugin, "key") == "after"
 
 
 def test_maintenance_commands_return_after_their_effect(etcd: Etcd, plugin: Plugin) -> None:
     etcd.create(members=1)
     old_uid = etcd.pods()["a-0"]["metadata"]["uid"]
-    plugin.run("restart", "a", "--wait")
+    plugin.run("restart", "a")
     assert etcd.pods()["a-0"]["metadata"]["uid"] != old_uid
 
     old_ca = etcd.secret("peer")["ca.crt"]
-    plugin.run("rotate-ca", "a", "--ca", "peer", "--yes", "--wait")
+    plugin.run("rotate-ca", "a", "--ca", "peer", "--yes")
     assert old_ca not in etcd.secret("peer")["ca.crt"]
 
-    plugin.run("pause", "a", "--wait")
+    plugin.run("pause", "a")
     assert etcd.status()["phase"] == "Paused"
-    plugin.run("resume", "a", "--wait")
+    plugin.run("resume", "a")
     assert etcd.status()["phase"] == "Ready"
 
 
@@ -126,20 +126,20 @@ def test_suggested_commands_recover_from_quorum_loss(etcd: Etcd, plugin: Plugin,
     plugin.run("ctl", "a", "--member", "a-2", "--", "put", "key", "survives")
     plugin.run("ctl", "a", "--", "user", "add", "root", "--no-password")
     plugin.run("ctl", "a", "--", "auth", "enable")
-    plugin.run("pause", "a", "--wait")
+    plugin.run("pause", "a")
     for member in ("a-0", "a-1"):
         etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
         etcd.kill(member, grace=0)
     etcd.wait_status(lambda status: "quorumLost" in status)
-    plugin.run("resume", "a")
+    plugin.run("resume", "a", "--no-wait")
     reasons = ["DataMissing", "DataMissing", "NoLeader"]
     etcd.wait_status(lambda status: [member.get("reason") for member in status["members"]] == reasons, timeout=120)
 
-    assert f"kubectl etcd recover a --wait -n {etcd.namespace}" in plugin.run("status", "a")
+    assert f"kubectl etcd recover a -n {etcd.namespace}" in plugin.run("status", "a")
     assert read(plugin, "key", "--consistency=s") == "survives"
     check_snapshot(plugin, tmp_path / "a.db", b"survives")
 
-    plugin.run("recover", "a", "--yes", "--wait")
+    plugin.run("recover", "a", "--yes")
     assert etcd.status()["quorum"] == "3/3"
     assert "forceFrom" not in etcd.get()["spec"]["recovery"]
     assert read(plugin, "key") == "survives"

@@ -1,4 +1,4 @@
-"""Which backup and member a command chooses, what the user confirms, and when `--wait` ends."""
+"""Which backup and member a command chooses, what the user confirms, and when a wait ends."""
 
 from datetime import timedelta
 

@@ -1,4 +1,4 @@
-"""The requests that `kubectl etcd downgrade` sends, and when `--wait` ends."""
+"""The requests that `kubectl etcd downgrade` sends, and when its wait ends."""
 
 import pytest
 

@@ -68,7 +68,7 @@ def test_expired_rollback_is_removed_before_it_is_requested_again(monkeypatch: p
     monkeypatch.setattr(objects, "list_for", lambda *_: [expired])
     monkeypatch.setattr(changes, "confirm", lambda *_: None)
     monkeypatch.setattr(changes, "patch", lambda _, __, change, **___: actions.append(change["spec"]))
-    monkeypatch.setattr(changes, "wait", lambda *_: actions.append("wait"))
+    monkeypatch.setattr(changes, "wait", lambda *_, **__: actions.append("wait"))
     monkeypatch.setattr(changes, "finish", lambda *_, **__: None)
     roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None)
     assert actions == [{"rollback": False}, "wait", {"rollback": True}]

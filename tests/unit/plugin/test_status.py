@@ -157,7 +157,7 @@ def test_restore_is_suggested_although_the_etcdbackups_were_lost() -> None:
     lost = cluster(**lost_quorum_status("DataMissing"))
     text = show(cluster=lost, backups=[], schedules=[EtcdBackupSchedule.model_validate(schedules.manifest())])
     assert "the store may have backups" in text
-    assert "kubectl etcd restore a --latest --wait" in text
+    assert "kubectl etcd restore a --latest" in text
 
 
 @pytest.mark.parametrize("last_member", ["HealthCheckFailed", "NoLeader"])
@@ -165,7 +165,7 @@ def test_quorum_loss_repeats_the_recovery_that_the_operator_advises(last_member:
     command = "kubectl etcd recover a --member a-2 --accept-data-loss"
     lost = cluster(**lost_quorum_status(last_member) | {"message": f"Run '{command} -n team'."})
     commands = [step.command for step in next_steps(replace(HEALTHY, cluster=lost))]
-    assert [line for line in commands if " recover " in line] == [f"{command} --wait -n team --context=prod"]
+    assert [line for line in commands if " recover " in line] == [f"{command} -n team --context=prod"]
     assert any(" snapshot " in line for line in commands) == (last_member == "NoLeader")
 
 
@@ -186,7 +186,7 @@ def test_alarm_is_shown_if_available_has_another_reason() -> None:
 
 def test_narrow_terminal_does_not_split_a_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(terminal, "console", lambda: Console(width=40))
-    assert "kubectl etcd recover a --wait -n team --context=prod" in show(cluster=cluster(**lost_quorum_status()))
+    assert "kubectl etcd recover a -n team --context=prod" in show(cluster=cluster(**lost_quorum_status()))
 
 
 @pytest.mark.parametrize("no_color", ["", "1"])

@@ -1,4 +1,4 @@
-"""What `--wait` prints while an operation advances."""
+"""What a command prints while an operation advances."""
 
 import sys
 

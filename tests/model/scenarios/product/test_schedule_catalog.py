@@ -169,7 +169,7 @@ def test_acceptance_outlives_its_backup_and_all_objects(world: Simulation, field
 def test_manual_backup_can_be_accepted_before_the_first_run(world: Simulation) -> None:
     start(world)
     apply_namespace_again(world)
-    assert "`kubectl etcd backup -n ns a --schedule a-auto --wait`" in message(world)
+    assert "`kubectl etcd backup -n ns a --schedule a-auto`" in message(world)
     world.user.back_up("a-now")
     world.settle()
     assert is_paused(world)

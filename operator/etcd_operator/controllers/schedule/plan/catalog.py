@@ -115,7 +115,7 @@ def _describe_acceptance(observed: Observation, not_before: datetime, *, has_wri
     cluster = observed.schedule.spec.cluster_ref.name
     return (
         f"{stop} To keep the present data instead, take a backup with `kubectl etcd backup -n {metadata.namespace} "
-        f"{cluster} --schedule {metadata.name} --wait`, and set its annotation {SUPERSEDE_EARLIER_BACKUPS} to its "
+        f"{cluster} --schedule {metadata.name}`, and set its annotation {SUPERSEDE_EARLIER_BACKUPS} to its "
         "status.snapshotSHA256."
     )
 
