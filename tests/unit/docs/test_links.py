@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from devtools.project import ROOT
-from support.docs import PAGES, page_id
+from support.docs import PAGES, page_id, section
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,18 @@ def test_mentioned_paths_exist() -> None:
     pattern = re.compile(r"(?<![\w/-])(?:deploy|docs|crds|hack|tests|operator)/[\w./-]*\w")
     mentions = [(page_id(page), path) for page in PAGES for path in pattern.findall(page.read_text())]
     assert [(page, path) for page, path in mentions if not (ROOT / path).exists()] == []
+
+
+def test_paths_in_the_table_of_features_exist() -> None:
+    package = ROOT / "operator" / "etcd_operator"
+    features = section((ROOT / "ARCHITECTURE.md").read_text(), "Features")
+    _header, *rows = re.findall(r"^\| [^|]+\|([^|]+)\|([^|]+)\|$", features, re.MULTILINE)
+    paths = []
+    for in_cluster, elsewhere in rows:
+        paths += [package / "controllers" / "cluster" / path for path in re.findall(r"`(.+?)`", in_cluster)]
+        paths += [package / path for path in re.findall(r"`(.+?)`", elsewhere)]
+    assert paths
+    assert [path for path in paths if not path.exists()] == []
 
 
 def test_no_placeholders_remain() -> None:

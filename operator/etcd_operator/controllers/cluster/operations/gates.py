@@ -1,4 +1,4 @@
-"""The table of what waits for what. A rule asks `find_blocker` before it disturbs the cluster.
+"""The table of gates. A rule asks `find_blocker` before it disturbs the cluster.
 
 A gate lists the operations that must have finished, and what the cluster must be like. A check that concerns only one
 operation, such as the free space for a second database file, stays in that operation's package.
