@@ -72,9 +72,9 @@ spec:
                 - clusterRef
                 - target
               x-kubernetes-validations:
-                - fieldPath: .agent
+                - fieldPath: .helpers
                   message: 'may be set only with spec.target.kubeadm: other targets need no pod'
-                  rule: '!has(self.agent) || has(self.target.kubeadm)'
+                  rule: '!has(self.helpers) || has(self.target.kubeadm)'
                 - fieldPath: .deletionPolicy
                   message: 'must be Retain for a manual target: the operator cannot revert an API server that you
                     configure yourself'
@@ -278,7 +278,7 @@ spec:
                       type: object
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
-                agent:
+                helpers:
                   description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
                     The pod runs as root in the target cluster, so it inherits nothing from the EtcdCluster.
                   type: object

@@ -130,7 +130,64 @@ spec:
           spec:
             description: Desired state of the binding.
             properties:
-              agent:
+              allowDifferentData:
+                default: false
+                description: 'Allow the switch even if the API server''s current etcd and the EtcdCluster contain
+                  different objects.
+
+
+                  After the switch, the API server sees only the objects in the EtcdCluster. This field does not
+                  allow an EtcdCluster that was created again with other data than the API server used in it.'
+                type: boolean
+              allowHostCluster:
+                default: false
+                description: Allow the target to be the API server that the operator itself depends on.
+                type: boolean
+              allowSharedPrefix:
+                default: false
+                description: 'Allow other bindings in this namespace to use the same prefix, so that their API servers
+                  share their objects.
+
+
+                  All of those bindings must set this field, and must have the same clusterRef and overrides.'
+                type: boolean
+              clusterRef:
+                description: EtcdCluster that the API server uses. Immutable.
+                properties:
+                  name:
+                    description: Name of the EtcdCluster.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster
+                      in another namespace must list the binding's namespace in spec.bindingNamespaces.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'is immutable: delete this ApiServerBinding and create another'
+                  rule: self == oldSelf
+              deletionPolicy:
+                default: Retain
+                description: What happens when the binding is deleted. Retain leaves the API server unchanged. Revert
+                  reverts it to its original arguments.
+                enum:
+                - Retain
+                - Revert
+                type: string
+              endpoints:
+                default: Proxy
+                description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster.
+                  Members lists every member and is updated when members are added or removed.
+                enum:
+                - Proxy
+                - Members
+                type: string
+              helpers:
                 description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
                   The pod runs as root in the target cluster, so it inherits nothing from the EtcdCluster.
                 properties:
@@ -216,63 +273,6 @@ spec:
                         type: object
                     type: object
                 type: object
-              allowDifferentData:
-                default: false
-                description: 'Allow the switch even if the API server''s current etcd and the EtcdCluster contain
-                  different objects.
-
-
-                  After the switch, the API server sees only the objects in the EtcdCluster. This field does not
-                  allow an EtcdCluster that was created again with other data than the API server used in it.'
-                type: boolean
-              allowHostCluster:
-                default: false
-                description: Allow the target to be the API server that the operator itself depends on.
-                type: boolean
-              allowSharedPrefix:
-                default: false
-                description: 'Allow other bindings in this namespace to use the same prefix, so that their API servers
-                  share their objects.
-
-
-                  All of those bindings must set this field, and must have the same clusterRef and overrides.'
-                type: boolean
-              clusterRef:
-                description: EtcdCluster that the API server uses. Immutable.
-                properties:
-                  name:
-                    description: Name of the EtcdCluster.
-                    maxLength: 253
-                    minLength: 1
-                    type: string
-                  namespace:
-                    description: Namespace of the EtcdCluster. Defaults to the binding's namespace. An EtcdCluster
-                      in another namespace must list the binding's namespace in spec.bindingNamespaces.
-                    maxLength: 63
-                    minLength: 1
-                    type: string
-                required:
-                - name
-                type: object
-                x-kubernetes-validations:
-                - message: 'is immutable: delete this ApiServerBinding and create another'
-                  rule: self == oldSelf
-              deletionPolicy:
-                default: Retain
-                description: What happens when the binding is deleted. Retain leaves the API server unchanged. Revert
-                  reverts it to its original arguments.
-                enum:
-                - Retain
-                - Revert
-                type: string
-              endpoints:
-                default: Proxy
-                description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the EtcdCluster.
-                  Members lists every member and is updated when members are added or removed.
-                enum:
-                - Proxy
-                - Members
-                type: string
               overrides:
                 description: 'A second EtcdCluster for Events (--etcd-servers-overrides), under the same prefix.
 
@@ -427,9 +427,9 @@ spec:
             - target
             type: object
             x-kubernetes-validations:
-            - fieldPath: .agent
+            - fieldPath: .helpers
               message: 'may be set only with spec.target.kubeadm: other targets need no pod'
-              rule: '!has(self.agent) || has(self.target.kubeadm)'
+              rule: '!has(self.helpers) || has(self.target.kubeadm)'
             - fieldPath: .deletionPolicy
               message: 'must be Retain for a manual target: the operator cannot revert an API server that you configure
                 yourself'
@@ -880,85 +880,92 @@ spec:
                     KEY'))
                 - message: 'is immutable: create another EtcdBackup instead'
                   rule: self == oldSelf
-              podTemplate:
+              helpers:
                 description: 'Customizations for the pods that save and delete the backup.
 
 
-                  They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.'
+                  They take precedence over spec.helpers of the EtcdCluster.'
                 properties:
-                  metadata:
-                    description: Labels and annotations for the pods.
+                  podTemplate:
+                    description: Customizations for the pods. A container named helper is merged into each of the
+                      operator's containers.
                     properties:
-                      annotations:
-                        additionalProperties:
-                          maxLength: 16384
-                          type: string
-                        description: Additional pod annotations. They cannot override annotations that the operator
-                          sets.
-                        maxProperties: 64
+                      metadata:
+                        description: Labels and annotations for the pods.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 16384
+                              type: string
+                            description: Additional pod annotations. They cannot override annotations that the operator
+                              sets.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              type: string
+                            description: Additional pod labels. They cannot override labels that the operator sets.
+                            maxProperties: 64
+                            type: object
                         type: object
-                      labels:
-                        additionalProperties:
-                          maxLength: 63
-                          type: string
-                        description: Additional pod labels. They cannot override labels that the operator sets.
-                        maxProperties: 64
+                      spec:
+                        description: "Partial pod spec that is merged into the generated one, as with kubectl patch.\
+                          \ Objects are merged. Lists such as containers and volumes are merged by name, and other\
+                          \ lists are replaced. A null value removes a field.\n\n    spec:\n      nodeSelector:\
+                          \ {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n\
+                          \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
+                          \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
+                          \ ports or probes of the operator's containers, or the pod's host name, node name, restart\
+                          \ policy or network settings. A null value cannot remove the containers or volumes.\n\n\
+                          The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
                         type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      userIDs:
+                        description: 'Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them.
+                          Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller,
+                          such as OpenShift''s security context constraints.
+
+
+                          If omitted, the value is inherited from the members, whose default is Operator.'
+                        enum:
+                        - Operator
+                        - Platform
+                        type: string
                     type: object
-                  spec:
-                    description: "Partial pod spec that is merged into the generated one, as with kubectl patch.\
-                      \ Objects are merged. Lists such as containers and volumes are merged by name, and other lists\
-                      \ are replaced. A null value removes a field.\n\n    spec:\n      nodeSelector: {disk: nvme}\n\
-                      \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
-                      \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
-                      \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, node name, restart policy or network settings. A null value cannot\
-                      \ remove the containers or volumes.\n\nThe whole template can have at most 32 KiB as JSON,\
-                      \ 2000 values and 24 levels of nesting."
-                    type: object
-                    x-kubernetes-preserve-unknown-fields: true
-                  userIDs:
-                    description: 'Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them.
-                      Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller,
-                      such as OpenShift''s security context constraints.
+                  resources:
+                    description: 'Compute resources of each container. They replace the defaults: small requests,
+                      and CPU and memory limits.
 
 
-                      If omitted, the value is inherited from the members, whose default is Operator.'
-                    enum:
-                    - Operator
-                    - Platform
-                    type: string
-                type: object
-              resources:
-                description: 'Compute resources of each container in the pods that save and delete the backup.
-
-
-                  If omitted, spec.helpers.resources of the EtcdCluster applies.'
-                properties:
-                  limits:
-                    additionalProperties:
-                      anyOf:
-                      - type: integer
-                      - type: string
-                      maxLength: 32
-                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
-                      x-kubernetes-int-or-string: true
-                    description: Maximum resources that the container can use. For etcd, allow memory of at least
-                      three times the database size, and avoid a CPU limit, because throttling can cause leader
-                      elections.
-                    maxProperties: 8
-                    type: object
-                  requests:
-                    additionalProperties:
-                      anyOf:
-                      - type: integer
-                      - type: string
-                      maxLength: 32
-                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
-                      x-kubernetes-int-or-string: true
-                    description: Resources that the scheduler reserves for the container. If only limits are set,
-                      requests default to them.
-                    maxProperties: 8
+                      Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much
+                      memory as a member.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                          x-kubernetes-int-or-string: true
+                        description: Maximum resources that the container can use. For etcd, allow memory of at
+                          least three times the database size, and avoid a CPU limit, because throttling can cause
+                          leader elections.
+                        maxProperties: 8
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                          x-kubernetes-int-or-string: true
+                        description: Resources that the scheduler reserves for the container. If only limits are
+                          set, requests default to them.
+                        maxProperties: 8
+                        type: object
                     type: object
                 type: object
               store:
@@ -1761,6 +1768,95 @@ spec:
                     Print it with age-keygen -y FILE. SSH, plugin and post-quantum keys are not supported
                   rule: self.recipients.all(key, key.matches('^age1[02-9ac-hj-np-z]{58}$|(?i)AGE-SECRET-KEY-|PRIVATE
                     KEY'))
+              helpers:
+                description: 'Customizations for the pods of new backups, the recorder, and the pods that test the
+                  store.
+
+
+                  They take precedence over spec.helpers of the EtcdCluster.'
+                properties:
+                  podTemplate:
+                    description: Customizations for the pods. A container named helper is merged into each of the
+                      operator's containers.
+                    properties:
+                      metadata:
+                        description: Labels and annotations for the pods.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 16384
+                              type: string
+                            description: Additional pod annotations. They cannot override annotations that the operator
+                              sets.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              type: string
+                            description: Additional pod labels. They cannot override labels that the operator sets.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                      spec:
+                        description: "Partial pod spec that is merged into the generated one, as with kubectl patch.\
+                          \ Objects are merged. Lists such as containers and volumes are merged by name, and other\
+                          \ lists are replaced. A null value removes a field.\n\n    spec:\n      nodeSelector:\
+                          \ {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n\
+                          \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
+                          \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
+                          \ ports or probes of the operator's containers, or the pod's host name, node name, restart\
+                          \ policy or network settings. A null value cannot remove the containers or volumes.\n\n\
+                          The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      userIDs:
+                        description: 'Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them.
+                          Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller,
+                          such as OpenShift''s security context constraints.
+
+
+                          If omitted, the value is inherited from the members, whose default is Operator.'
+                        enum:
+                        - Operator
+                        - Platform
+                        type: string
+                    type: object
+                  resources:
+                    description: 'Compute resources of each container. They replace the defaults: small requests,
+                      and CPU and memory limits.
+
+
+                      Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much
+                      memory as a member.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                          x-kubernetes-int-or-string: true
+                        description: Maximum resources that the container can use. For etcd, allow memory of at
+                          least three times the database size, and avoid a CPU limit, because throttling can cause
+                          leader elections.
+                        maxProperties: 8
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                          x-kubernetes-int-or-string: true
+                        description: Resources that the scheduler reserves for the container. If only limits are
+                          set, requests default to them.
+                        maxProperties: 8
+                        type: object
+                    type: object
+                type: object
               maxBackupAge:
                 description: 'Maximum age of the latest successful backup. If exceeded, condition UpToDate is False
                   and a metric reports it.
@@ -1772,87 +1868,6 @@ spec:
                 x-kubernetes-validations:
                 - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and ms
                   rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
-              podTemplate:
-                description: 'Customizations for the pods of new backups.
-
-
-                  They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.'
-                properties:
-                  metadata:
-                    description: Labels and annotations for the pods.
-                    properties:
-                      annotations:
-                        additionalProperties:
-                          maxLength: 16384
-                          type: string
-                        description: Additional pod annotations. They cannot override annotations that the operator
-                          sets.
-                        maxProperties: 64
-                        type: object
-                      labels:
-                        additionalProperties:
-                          maxLength: 63
-                          type: string
-                        description: Additional pod labels. They cannot override labels that the operator sets.
-                        maxProperties: 64
-                        type: object
-                    type: object
-                  spec:
-                    description: "Partial pod spec that is merged into the generated one, as with kubectl patch.\
-                      \ Objects are merged. Lists such as containers and volumes are merged by name, and other lists\
-                      \ are replaced. A null value removes a field.\n\n    spec:\n      nodeSelector: {disk: nvme}\n\
-                      \      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n      priorityClassName:\
-                      \ system-cluster-critical\n      containers:\n      - name: log-shipper\n        image: registry.example.com/shipper:1.4\n\
-                      \nYou cannot override the command, image, ports or probes of the operator's containers, or\
-                      \ the pod's host name, node name, restart policy or network settings. A null value cannot\
-                      \ remove the containers or volumes.\n\nThe whole template can have at most 32 KiB as JSON,\
-                      \ 2000 values and 24 levels of nesting."
-                    type: object
-                    x-kubernetes-preserve-unknown-fields: true
-                  userIDs:
-                    description: 'Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them.
-                      Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller,
-                      such as OpenShift''s security context constraints.
-
-
-                      If omitted, the value is inherited from the members, whose default is Operator.'
-                    enum:
-                    - Operator
-                    - Platform
-                    type: string
-                type: object
-              resources:
-                description: 'Compute resources of each container in the pods of new backups.
-
-
-                  If omitted, spec.helpers.resources of the EtcdCluster applies.'
-                properties:
-                  limits:
-                    additionalProperties:
-                      anyOf:
-                      - type: integer
-                      - type: string
-                      maxLength: 32
-                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
-                      x-kubernetes-int-or-string: true
-                    description: Maximum resources that the container can use. For etcd, allow memory of at least
-                      three times the database size, and avoid a CPU limit, because throttling can cause leader
-                      elections.
-                    maxProperties: 8
-                    type: object
-                  requests:
-                    additionalProperties:
-                      anyOf:
-                      - type: integer
-                      - type: string
-                      maxLength: 32
-                      pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
-                      x-kubernetes-int-or-string: true
-                    description: Resources that the scheduler reserves for the container. If only limits are set,
-                      requests default to them.
-                    maxProperties: 8
-                    type: object
-                type: object
               retention:
                 description: When to delete EtcdBackups and their stored data. A backup is deleted only if it exceeds
                   every limit that is set and a newer successful backup exists. Nothing is deleted while status.heldBackups
@@ -2648,7 +2663,9 @@ spec:
               healing:
                 oldDataRetention: 168h
                 replaceAfter: 5m
-              hibernation: Disabled
+              hibernation:
+                enabled: false
+                force: false
               image:
                 pullPolicy: IfNotPresent
                 repository: gcr.io/etcd-development/etcd
@@ -3543,7 +3560,7 @@ spec:
                   minUnusedSize: 100Mi
                 description: Automatic defragmentation of the database files. A change restarts no member.
                 properties:
-                  automatic:
+                  enabled:
                     description: Whether the operator defragments by itself. If omitted, it does so unless the cluster
                       has only one member.
                     type: boolean
@@ -3737,20 +3754,32 @@ spec:
                     type: object
                 type: object
               hibernation:
-                default: Disabled
-                description: 'Enabled stops all pods and keeps the volumes. Disabled resumes the cluster with the
-                  same cluster ID and data.
+                default:
+                  enabled: false
+                  force: false
+                description: Stops all pods of a cluster that is not needed for a while, and keeps its data.
+                properties:
+                  enabled:
+                    default: false
+                    description: 'If true, all pods stop. Set it back to false to resume the cluster with the same
+                      cluster ID and data.
 
 
-                  Enabled is refused while bound API servers use the cluster, and waits for running backups and
-                  for unhealthy members. Forced skips these checks. Both wait for an operation in progress, such
-                  as a restore or a rolling restart. While the cluster is hibernated, certificates are renewed,
-                  and changes to the members wait until it resumes.'
-                enum:
-                - Disabled
-                - Enabled
-                - Forced
-                type: string
+                      A hibernation is refused while bound API servers use the cluster. It waits for running backups,
+                      for unhealthy members, and for an operation in progress, such as a restore or a rolling restart.'
+                    type: boolean
+                  force:
+                    default: false
+                    description: If true, the cluster hibernates despite bound API servers, running backups and
+                      unhealthy members. It still waits for an operation in progress. Set it back to false together
+                      with enabled.
+                    type: boolean
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .force
+                  message: 'must be false while spec.hibernation.enabled is false: it would also force the next
+                    hibernation'
+                  rule: self.enabled || !self.force
               image:
                 default:
                   pullPolicy: IfNotPresent
@@ -3814,8 +3843,8 @@ spec:
                   rule: self < 1 || self > 7 || self % 2 == 1
                 - message: 'must be 1, 3, 5 or 7: more than 7 members slow down writes'
                   rule: self <= 7
-                - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation to
-                    Enabled'
+                - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation.enabled
+                    to true'
                   rule: self >= 1
               network:
                 default:
@@ -5753,24 +5782,6 @@ spec:
                 required:
                 - phase
                 type: object
-              agent:
-                description: The image of helper pods. Omitted if the operator cannot determine it.
-                properties:
-                  image:
-                    description: Name of the image.
-                    maxLength: 4096
-                    type: string
-                  pullSecrets:
-                    description: Names of the pull secrets that the operator adds to helper pods.
-                    items:
-                      maxLength: 512
-                      type: string
-                    maxItems: 16
-                    type: array
-                    x-kubernetes-list-type: atomic
-                required:
-                - image
-                type: object
               bootstrap:
                 description: Record of the completed bootstrap. It prevents the cluster from being bootstrapped
                   again.
@@ -6095,6 +6106,24 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              helpers:
+                description: The image of helper pods. Omitted if the operator cannot determine it.
+                properties:
+                  image:
+                    description: Name of the image.
+                    maxLength: 4096
+                    type: string
+                  pullSecrets:
+                    description: Names of the pull secrets that the operator adds to helper pods.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - image
+                type: object
               keyPrefixes:
                 description: Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot
                   take over such a prefix.
@@ -6931,9 +6960,9 @@ spec:
           message: 'cannot be set while spec.storage.medium is Memory: a backup is restored to volumes. Use the
             medium Disk'
           rule: self.spec.storage.medium != 'Memory' || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)
-        - fieldPath: .spec.hibernation
-          message: 'must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods stop'
-          rule: self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'
+        - fieldPath: .spec.hibernation.enabled
+          message: 'must be false while spec.storage.medium is Memory: all data would be lost when the pods stop'
+          rule: self.spec.storage.medium != 'Memory' || !self.spec.hibernation.enabled
         - fieldPath: .spec.version
           message: cannot skip a minor version. Set a 3.6 version first, and wait until all members run it
           rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || !(oldSelf.spec.version.startsWith(''3.5.'')
@@ -8357,7 +8386,15 @@ spec:
                   operator creates an ApiServerBinding with the name of this EtcdMigration. Immutable during and
                   after a cutover.
                 properties:
-                  agent:
+                  endpoints:
+                    default: Proxy
+                    description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the
+                      EtcdCluster. Members lists every member.
+                    enum:
+                    - Proxy
+                    - Members
+                    type: string
+                  helpers:
                     description: Customizations for the pod that edits the manifest on each control plane node.
                     properties:
                       podTemplate:
@@ -8444,14 +8481,6 @@ spec:
                             type: object
                         type: object
                     type: object
-                  endpoints:
-                    default: Proxy
-                    description: Addresses to set in --etcd-servers. Proxy uses the stable client address of the
-                      EtcdCluster. Members lists every member.
-                    enum:
-                    - Proxy
-                    - Members
-                    type: string
                   kubeconfigRef:
                     description: Secret in the binding's namespace with an administrator kubeconfig for the target
                       cluster. Credentials must be embedded. Credential plugins and file references are not allowed.

@@ -257,13 +257,13 @@ def test_kubeadm_accepts_the_export(plugin: Plugin, kubectl: Kubectl, tmp_path: 
 
 @pytest.mark.slow
 def test_hibernated_cluster_accepts_no_requests_until_it_is_resumed(plugin: Plugin, kubectl: Kubectl) -> None:
-    def mode() -> str:
-        return kubectl.ok("get", "etcdcluster/a", "-o", "jsonpath={.spec.hibernation}")
+    def hibernation() -> object:
+        return json.loads(kubectl.ok("get", "etcdcluster/a", "-o", "jsonpath={.spec.hibernation}"))
 
     plugin.run("hibernate", "a", "--force", "--yes", "--no-wait")
-    assert mode() == "Forced"
+    assert hibernation() == {"enabled": True, "force": True}
     set_status(kubectl, "etcdcluster/a", {"phase": "Hibernated", "conditions": [condition("Available", "Hibernated")]})
     for line in ("restart a", "backup a --claim x", "ctl a -- get x"):
         assert_one_line_error(plugin.try_run(*line.split()), "a is hibernated")
     plugin.run("resume", "a", "--no-wait")
-    assert mode() == "Disabled"
+    assert hibernation() == {"enabled": False, "force": False}

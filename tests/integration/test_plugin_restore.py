@@ -42,7 +42,7 @@ RUNNING = {"name": "upload", "state": {"running": {}}, "image": "i", "imageID": 
 def volume(plugin: Plugin, kubectl: Kubectl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The directory that stands for the claim, in a namespace that enforces restricted Pod Security."""
     kubectl.ok("label", "namespace", plugin.namespace, "pod-security.kubernetes.io/enforce=restricted")
-    set_status(kubectl, "etcdcluster/a", {"agent": {"image": "operator:1"}})
+    set_status(kubectl, "etcdcluster/a", {"helpers": {"image": "operator:1"}})
     for name in ("bin", "volume"):
         (tmp_path / name).mkdir()
     (tmp_path / "bin" / "kubectl").write_text(WRAPPER)

@@ -56,7 +56,7 @@ print(json.dumps({"status": {"containerStatuses": [container]}}))
 async def store(plugin: Plugin, kubectl: Kubectl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The file for --store. Its store has two backups, and the namespace enforces restricted Pod Security."""
     kubectl.ok("label", "namespace", plugin.namespace, "pod-security.kubernetes.io/enforce=restricted")
-    set_status(kubectl, "etcdcluster/a", {"agent": {"image": "operator:1"}})
+    set_status(kubectl, "etcdcluster/a", {"helpers": {"image": "operator:1"}})
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "kubectl").write_text(WRAPPER)
     (tmp_path / "bin" / "kubectl").chmod(0o755)

@@ -217,8 +217,8 @@ class _Replays:
             revision=revision,
             cluster=spec,
         )
-        assert self.source.status.agent is not None
-        self.cluster.apply(task.build_pod(self.source.status.agent.image, {}), namespace=NAMESPACE)
+        assert self.source.status.helpers is not None
+        self.cluster.apply(task.build_pod(self.source.status.helpers.image, {}), namespace=NAMESPACE)
         finished = self.cluster.wait_for_one(
             lambda raw: Pod(raw).is_finished, "pods", NAMESPACE, name, timeout=BENCH_TIMEOUT_SECONDS
         )

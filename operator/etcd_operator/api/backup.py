@@ -18,10 +18,9 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cel import immutable
-from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
-from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
+from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.api.units import Quantity
@@ -58,21 +57,11 @@ class EtcdBackupSpec(ApiModel):
     If this object was recreated from an export, the original may still use the stored backup. Delete then applies only
     if you set the annotation externaletcd.io/owns-stored-backup to the UID of this object.
     """
-    resources: ResourceRequirements | None = None
-    """Compute resources of each container in the pods that save and delete the backup.
-
-    If omitted, spec.helpers.resources of the EtcdCluster applies.
-    """
-    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
+    helpers: HelperSpec = Field(default_factory=HelperSpec)
     """Customizations for the pods that save and delete the backup.
 
-    They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.
+    They take precedence over spec.helpers of the EtcdCluster.
     """
-
-    @property
-    def helpers(self) -> HelperSpec:
-        """The backup's own settings for its pods."""
-        return HelperSpec(resources=self.resources, pod_template=self.pod_template)
 
     @property
     def recipients(self) -> tuple[str, ...]:

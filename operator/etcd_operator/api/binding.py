@@ -181,9 +181,9 @@ class ApiServerBindingSpec(ApiModel):
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
-            "!has(self.agent) || has(self.target.kubeadm)",
+            "!has(self.helpers) || has(self.target.kubeadm)",
             "may be set only with spec.target.kubeadm: other targets need no pod",
-            field_path=".agent",
+            field_path=".helpers",
         ),
         Rule(
             "!has(self.target.manual) || self.deletionPolicy != 'Revert'",
@@ -238,7 +238,7 @@ class ApiServerBindingSpec(ApiModel):
     """
     target: BindingTarget
     """The kube-apiserver to configure. Exactly one field must be set. Immutable."""
-    agent: HelperSpec | None = None
+    helpers: HelperSpec | None = None
     """Customizations for the pod that edits the manifest on each node of a kubeadm target. The pod runs as root in the
     target cluster, so it inherits nothing from the EtcdCluster.
     """

@@ -103,7 +103,7 @@ class KubeadmMigration(KubeadmTarget):
     """
     prefix: KeyPrefix = "/registry"
     """Key prefix that the API servers use (--etcd-prefix)."""
-    agent: HelperSpec | None = None
+    helpers: HelperSpec | None = None
     """Customizations for the pod that edits the manifest on each control plane node."""
 
 

@@ -18,12 +18,11 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cel import immutable, min_duration
-from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.continuous import Continuous, ReplayTest, RestoreWindow
 from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
-from etcd_operator.api.pods import HelperSpec, PodTemplate, UserPodTemplate
+from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration, Quantity
@@ -105,26 +104,16 @@ class EtcdBackupScheduleSpec(ApiModel):
     and a newer successful backup exists. Nothing is deleted while status.heldBackups is set. If omitted, all backups
     are retained.
     """
-    resources: ResourceRequirements | None = None
-    """Compute resources of each container in the pods of new backups.
+    helpers: HelperSpec = Field(default_factory=HelperSpec)
+    """Customizations for the pods of new backups, the recorder, and the pods that test the store.
 
-    If omitted, spec.helpers.resources of the EtcdCluster applies.
-    """
-    pod_template: UserPodTemplate = Field(default_factory=PodTemplate)
-    """Customizations for the pods of new backups.
-
-    They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.
+    They take precedence over spec.helpers of the EtcdCluster.
     """
 
     @property
     def recipients(self) -> tuple[str, ...]:
         """The public keys that new backups are encrypted for."""
         return self.encryption.recipients if self.encryption else ()
-
-    @property
-    def helpers(self) -> HelperSpec:
-        """The schedule's own settings for its pods."""
-        return HelperSpec(resources=self.resources, pod_template=self.pod_template)
 
 
 class BackupSummary(ApiModel):

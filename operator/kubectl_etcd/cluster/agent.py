@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.cluster import objects
@@ -11,15 +11,15 @@ from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.errors import CommandError
 
 
-def find_agent(kubectl: Kubectl) -> AgentStatus:
+def find_agent(kubectl: Kubectl) -> HelpersStatus:
     """Return the image that an EtcdCluster in the namespace reports, or else that of the operator.
 
     Raises:
         CommandError: Neither is readable, or the operator's pods disagree.
     """
     for cluster in objects.list_all(kubectl, EtcdCluster):
-        if cluster.status.agent:
-            return cluster.status.agent
+        if cluster.status.helpers:
+            return cluster.status.helpers
     containers = (container for pod in _operator_pods(kubectl) for container in pod["spec"]["containers"])
     agents = {_agent_of(container) for container in containers if container["name"] == "operator"}
     if len(agents) != 1:
@@ -48,7 +48,7 @@ def _operator_pods(kubectl: Kubectl) -> list[Manifest]:
     return []
 
 
-def _agent_of(container: Manifest) -> AgentStatus:
+def _agent_of(container: Manifest) -> HelpersStatus:
     variables = {item["name"]: item.get("value", "") for item in keyed_items(container.get("env"), "name")}
     pull_secrets = tuple(filter(None, variables.get("AGENT_PULL_SECRETS", "").split(",")))
-    return AgentStatus(image=variables.get("AGENT_IMAGE") or container["image"], pull_secrets=pull_secrets)
+    return HelpersStatus(image=variables.get("AGENT_IMAGE") or container["image"], pull_secrets=pull_secrets)

@@ -93,7 +93,7 @@ def choose_source(kubectl: Kubectl, cluster: EtcdCluster, flags: DataOptions, *,
 def _preview(kubectl: Kubectl, cluster: EtcdCluster, place: Place, query: Query) -> tuple[Point | None, list[str]]:
     """Return the point, or why it is unknown. Raises `CommandError` if the operator could not restore it either."""
     try:
-        catalog, _ = read_catalog(kubectl, place.store, cluster, cluster.status.agent or find_agent(kubectl))
+        catalog, _ = read_catalog(kubectl, place.store, cluster, cluster.status.helpers or find_agent(kubectl))
     except KubectlError as error:
         if error.reason != "Forbidden":
             raise

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
-from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_url
@@ -67,7 +67,7 @@ def list_stored_backups(
     if place.schedule and not cluster:
         found = kubectl.items(f"{objects.resource_name(EtcdCluster)}/{place.schedule.spec.cluster_ref.name}")
         cluster = objects.parse(EtcdCluster, found[0]) if found else None
-    agent = AgentStatus(image=image) if image else find_agent(kubectl)
+    agent = HelpersStatus(image=image) if image else find_agent(kubectl)
     catalog, damaged = read_catalog(kubectl, place.store, cluster, agent, verify=verify)
     query = Query()
     if cluster or place.schedule:
@@ -102,7 +102,7 @@ def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: boo
 
 
 def read_catalog(
-    kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: AgentStatus, *, verify: bool = False
+    kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: HelpersStatus, *, verify: bool = False
 ) -> tuple[Catalog, list[str]]:
     """List the store with a temporary pod. With `verify`, also return the damaged segments. Raises `CommandError`."""
     spec = cluster.spec if cluster else EtcdClusterSpec()

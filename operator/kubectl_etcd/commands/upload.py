@@ -61,9 +61,9 @@ def restore_file(
     storage_size: Quantity | None,
 ) -> None:
     cluster = get_restorable_cluster(kubectl, name)
-    if cluster.status.agent is None:
+    if cluster.status.helpers is None:
         raise CommandError(
-            f"EtcdCluster {name} has no status.agent, which names the image of the upload pod. "
+            f"EtcdCluster {name} has no status.helpers, which names the image of the upload pod. "
             "Check that the operator is running and has the version of this plugin."
         )
     check_no_unfinished_restore(kubectl, name)
@@ -80,7 +80,7 @@ def restore_file(
     claim = upload_claim(
         cluster, upload, safety_snapshot=safety_snapshot, storage_class=storage_class, storage_size=storage_size
     )
-    pod = upload_pod(cluster, upload, cluster.status.agent)
+    pod = upload_pod(cluster, upload, cluster.status.helpers)
     _check_admission(kubectl, claim, _CLAIM_ADVICE)
     _check_admission(kubectl, pod, _POD_ADVICE)
     effects = consequences.of_file_restore(

@@ -83,7 +83,7 @@ def _measure_file(path: Path, prefixes: tuple[str, ...]) -> Usage:
 def _measure_member(kubectl: Kubectl, cluster: EtcdCluster) -> tuple[str, Usage]:
     if is_hibernated(cluster):
         changes.check_active(kubectl, cluster)
-    pod = member_pod(_pod_name(), cluster, cluster.status.agent or find_agent(kubectl))
+    pod = member_pod(_pod_name(), cluster, cluster.status.helpers or find_agent(kubectl))
     member, usage = _run(kubectl, pod, None)
     return f"Member {member}", usage
 
@@ -93,7 +93,7 @@ def _measure_backup(
 ) -> Usage:
     decryption = choose_decryption(backup, identity_secret)
     identity = decryption["identityRef"]["name"] if decryption else None
-    agent = (cluster.status.agent if cluster else None) or find_agent(kubectl)
+    agent = (cluster.status.helpers if cluster else None) or find_agent(kubectl)
     _, usage = _run(kubectl, *backup_pod(_pod_name(), backup, cluster, agent, identity))
     return usage
 

@@ -32,7 +32,7 @@ def has_client_tls(cluster: EtcdCluster) -> bool:
 
 def is_hibernated(cluster: EtcdCluster) -> bool:
     """Whether the cluster has stopped for hibernation, and nobody has asked it to resume."""
-    return cluster.spec.hibernation != "Disabled" and cluster.status.is_down_for_hibernation
+    return cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation
 
 
 def candidate_pods(cluster: EtcdCluster, pods: Sequence[Pod], member: str | None) -> list[Pod]:

@@ -69,7 +69,7 @@ def pause_progress(cluster: EtcdCluster) -> Progress:
 
 
 def hibernation_progress(cluster: EtcdCluster) -> Progress:
-    if cluster.spec.hibernation == "Disabled":
+    if not cluster.spec.hibernation.enabled:
         raise OperationError(
             "Another client has reset spec.hibernation. Check whether a GitOps tool manages the field."
         )

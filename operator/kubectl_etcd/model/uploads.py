@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.store_access import AGENT_USER
@@ -101,7 +101,7 @@ def is_claim_unneeded(restore: EtcdRestore) -> bool:
     return restore.status.phase in FINISHED_RESTORE_PHASES and not may_have_snapshot
 
 
-def upload_pod(cluster: EtcdCluster, upload: Upload, agent: AgentStatus) -> Manifest:
+def upload_pod(cluster: EtcdCluster, upload: Upload, agent: HelpersStatus) -> Manifest:
     """Return an idle pod in which `receive_command` runs.
 
     The pod has the same user ID and placement as the operator's restore pods, which mount the volume later.

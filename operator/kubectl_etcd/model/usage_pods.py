@@ -6,7 +6,7 @@ from pydantic import TypeAdapter
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
-from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.core.backup.store_access import (
     AGENT_USER,
     ETCD_CLIENT_PATH,
@@ -33,7 +33,7 @@ def known_prefixes(cluster: EtcdCluster | None) -> tuple[str, ...]:
     return tuple(owner.prefix for owner in (cluster.status.key_prefixes if cluster else None) or ())
 
 
-def member_pod(name: str, cluster: EtcdCluster, agent: AgentStatus) -> Manifest:
+def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus) -> Manifest:
     """Build the pod that measures a member's database. Raises `CommandError` if the cluster has no member yet."""
     status, has_tls = cluster.status, has_client_tls(cluster)
     if not (status.bootstrap and status.endpoints and status.endpoints.members):
@@ -71,7 +71,7 @@ class _BackupUsagePod(StoreTask):
 
 
 def backup_pod(
-    name: str, backup: EtcdBackup, cluster: EtcdCluster | None, agent: AgentStatus, identity_secret: str | None
+    name: str, backup: EtcdBackup, cluster: EtcdCluster | None, agent: HelpersStatus, identity_secret: str | None
 ) -> tuple[Manifest, Manifest | None]:
     """Build the pod that measures a backup, and its NetworkPolicy."""
     spec = cluster.spec if cluster else EtcdClusterSpec()

@@ -82,7 +82,7 @@ def back_up(etcd: Etcd) -> None:
     etcd.cluster.apply({**claim, "spec": spec}, namespace=etcd.namespace)
     etcd.patch({"spec": {"helpers": {"resources": {**ALLOWED_RESOURCES, "requests": {"cpu": "1m"}}}}})
     nowhere = {"spec": {"nodeSelector": {"no": "where"}}}
-    apply_backup(etcd, "old", STORE, verify="Restore", deletionPolicy="Delete", podTemplate=nowhere)
+    apply_backup(etcd, "old", STORE, verify="Restore", deletionPolicy="Delete", helpers={"podTemplate": nowhere})
     wait_message(etcd, "etcdbackups", "old", "limit to request ratio")
     etcd.patch({"spec": {"helpers": {"resources": None}}})  # The operator fits its defaults into the LimitRange.
     wait_message(etcd, "etcdbackups", "old", "didn't match Pod's node affinity/selector", timeout=2 * REPORT_SECONDS)

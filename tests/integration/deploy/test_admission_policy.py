@@ -84,10 +84,10 @@ def with_template(template: Manifest) -> Iterator[Manifest]:
     yield from with_cluster_spec(podTemplate=template)
     yield from with_cluster_spec(proxy={"podTemplate": template})
     yield from with_cluster_spec(helpers={"podTemplate": template})
-    yield resource("EtcdBackup", podTemplate=template)
-    yield resource("EtcdBackupSchedule", podTemplate=template)
-    yield resource("ApiServerBinding", agent={"podTemplate": template})
-    yield resource("EtcdMigration", kubeadm={"kubeconfigRef": MINE, "agent": {"podTemplate": template}})
+    yield resource("EtcdBackup", helpers={"podTemplate": template})
+    yield resource("EtcdBackupSchedule", helpers={"podTemplate": template})
+    yield resource("ApiServerBinding", helpers={"podTemplate": template})
+    yield resource("EtcdMigration", kubeadm={"kubeconfigRef": MINE, "helpers": {"podTemplate": template}})
 
 
 def with_store(**store: Any) -> Iterator[Manifest]:
@@ -335,7 +335,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
 
 
 async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, tenant: Kube, kube: Kube) -> None:
-    manifest = resource("EtcdBackup", {INHERITED_SETTINGS: "{}"}, podTemplate=SIDECAR)
+    manifest = resource("EtcdBackup", {INHERITED_SETTINGS: "{}"}, helpers={"podTemplate": SIDECAR})
     async with (
         tenancy.user(kube, [OWN_RESOURCES], f"system:serviceaccount:operators:{OPERATOR}") as operator,
         tenancy.user(kube, [OWN_RESOURCES, {**OWN_RESOURCES, "verbs": ["bypass-policy"]}]) as exempt,
@@ -436,7 +436,7 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             "ApiServerBinding",
             {"deletionPolicy": "Revert"},
             {"spec": {"deletionPolicy": "Retain"}},
-            {"spec": {"agent": {"podTemplate": SIDECAR}}},
+            {"spec": {"helpers": {"podTemplate": SIDECAR}}},
         ),
     ],
 )

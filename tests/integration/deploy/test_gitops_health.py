@@ -86,7 +86,7 @@ def test_cluster(world: Simulation, health: Health) -> None:
     assert health(CLUSTER, "a") == DEGRADED
 
 
-@pytest.mark.parametrize("fields", [{"paused": True}, {"hibernation": "Enabled"}], ids=str)
+@pytest.mark.parametrize("fields", [{"paused": True}, {"hibernation": {"enabled": True}}], ids=str)
 def test_stopped_cluster(world: Simulation, health: Health, fields: dict[str, object]) -> None:
     start_cluster(world)
     world.user.edit(CLUSTER, "a", **fields)

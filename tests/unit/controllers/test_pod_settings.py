@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
-from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import RestoreSource
@@ -91,7 +91,7 @@ def key_restore_pod(applied: AppliedCluster, revision: int | None = None) -> Man
 
 
 def usage_pod(applied: AppliedCluster) -> Manifest:
-    return member_pod("u", cluster_of(applied), AgentStatus(image="i"))
+    return member_pod("u", cluster_of(applied), HelpersStatus(image="i"))
 
 
 CONNECTION = Connection(endpoints=("https://old:2379",), tls_folder="/tls")
@@ -122,9 +122,9 @@ OTHER_HELPERS: dict[str, Builder] = {
     "migration verify": lambda applied: migration_pod(applied, VERIFY),
     "key restore": key_restore_pod,
     "usage": usage_pod,
-    "backup usage": lambda applied: backup_pod("u", backup(), cluster_of(applied), AgentStatus(image="i"), None)[0],
+    "backup usage": lambda applied: backup_pod("u", backup(), cluster_of(applied), HelpersStatus(image="i"), None)[0],
     "upload": lambda applied: upload_pod(
-        cluster_of(applied), Upload(name="u", cluster_name="a", size=1, sha256="0"), AgentStatus(image="i")
+        cluster_of(applied), Upload(name="u", cluster_name="a", size=1, sha256="0"), HelpersStatus(image="i")
     ),
 }
 HELPERS = {**VOLUME_HELPERS, **OTHER_HELPERS, "etcdctl": etcdctl_pod}
@@ -253,7 +253,7 @@ def test_proxy_template_overrides_the_members() -> None:
 
 def test_backup_overrides_the_cluster_and_the_store_keeps_its_service_account() -> None:
     applied = desired_with(podTemplate={"spec": {"serviceAccountName": "etcd"}}, helpers={"resources": {}})
-    own = backup(resources=RESOURCES, store={"s3": {"bucket": "etcd", "serviceAccountName": "uploader"}})
+    own = backup(helpers={"resources": RESOURCES}, store={"s3": {"bucket": "etcd", "serviceAccountName": "uploader"}})
     spec = template_of(build_save_job(own, cluster_of(applied), image="i"))["spec"]
     assert (spec["containers"][0]["resources"], spec["serviceAccountName"]) == (RESOURCES, "uploader")
 
@@ -301,7 +301,7 @@ def test_unusable_template_is_reported(section: str, container: str, spec: Manif
     ],
 )
 def test_backup_cannot_reach_its_store_in_a_way_that_a_restore_lacks(spec: Manifest) -> None:
-    own = backup(podTemplate={"spec": spec}, store={"s3": {"bucket": "etcd"}}).spec
+    own = backup(helpers={"podTemplate": {"spec": spec}}, store={"s3": {"bucket": "etcd"}}).spec
     (problem,) = backup_settings_problems(own.helpers, own.store)
     assert "which a restore would lack" in problem
 

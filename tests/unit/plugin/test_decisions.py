@@ -161,7 +161,7 @@ def test_rollback_ignores_the_outcome_of_its_restore(phase: str) -> None:
 
 
 def test_hibernation_wait_ends_when_the_pods_are_gone_or_the_request_is_refused() -> None:
-    requested = {"hibernation": "Enabled"}
+    requested = {"hibernation": {"enabled": True}}
     assert not progress.hibernation_progress(cluster(requested, phase="Hibernating")).done
     assert progress.hibernation_progress(cluster(requested, phase="Hibernated")).done
     refusal = condition("Progressing", "HibernationBlocked", "API servers use it.")

@@ -35,8 +35,8 @@ def test_confirmation_applies_only_to_the_cluster_that_was_shown(monkeypatch: py
 def test_field_that_an_older_crd_drops_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Kubectl, "manifest", lambda *_: {"spec": {"paused": False}})
     changes.patch(KUBECTL, cluster(), {"spec": {"paused": False, "recovery": {"forceFrom": None}}})
-    with pytest.raises(CommandError, match=r"dropped spec\.hibernation .* Upgrade the operator and its CRDs"):
-        changes.patch(KUBECTL, cluster(), {"spec": {"hibernation": "Enabled"}})
+    with pytest.raises(CommandError, match=r"dropped spec\.hibernation\.enabled .* Upgrade the operator and its CRDs"):
+        changes.patch(KUBECTL, cluster(), {"spec": {"hibernation": {"enabled": True}}})
 
 
 @pytest.mark.parametrize(("paused", "expected"), [(True, "resumed"), (False, "unchanged")])

@@ -225,7 +225,7 @@ def test_defragmentation_is_shown() -> None:
 def test_only_next_step_of_a_hibernated_cluster_is_to_resume() -> None:
     members = [{"name": "a-0", "reason": "Hibernated"}]
     conditions = [condition("Available", "Hibernated")]
-    hibernated = cluster({"hibernation": "Enabled"}, phase="Hibernated", members=members, conditions=conditions)
+    hibernated = cluster({"hibernation": {"enabled": True}}, phase="Hibernated", members=members, conditions=conditions)
     steps = next_steps(replace(HEALTHY, cluster=hibernated, pods=[]))
     assert [step.command for step in steps] == ["kubectl etcd resume a -n team --context=prod"]
 

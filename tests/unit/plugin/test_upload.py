@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from etcd_operator.api.cluster.status import AgentStatus
+from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.kube.names import CLUSTER_LABEL
@@ -43,7 +43,7 @@ def test_chosen_size_must_hold_the_file_and_the_current_database() -> None:
 def test_objects_follow_the_clusters_settings_without_belonging_to_it() -> None:
     owner = cluster({"storage": {"storageClassName": "fast"}, "objectMetadata": {"common": {"labels": {"team": "a"}}}})
     claim = upload_claim(owner, UPLOAD, safety_snapshot=True)
-    pod = upload_pod(owner, UPLOAD, AgentStatus(image="operator:1", pull_secrets=("registry",)))
+    pod = upload_pod(owner, UPLOAD, HelpersStatus(image="operator:1", pull_secrets=("registry",)))
     assert (claim["spec"]["storageClassName"], claim["metadata"]["labels"]["team"]) == ("fast", "a")
     assert pod["spec"]["imagePullSecrets"] == [{"name": "registry"}]
     for manifest in (claim, pod):

@@ -54,10 +54,8 @@ spec:
     expression: >-
       {{ include $changed (list "cluster" "podTemplate") }}
       + {{ include $changed (list "cluster" "proxy.podTemplate") }}
-      + {{ include $changed (list "cluster" "helpers.podTemplate") }}
-      + {{ include $changed (list "spec" "podTemplate") }}
-      + {{ include $changed (list "spec" "agent.podTemplate") }}
-      + {{ include $changed (list "spec" "kubeadm.agent.podTemplate") }}
+      + {{ include $changed (list "spec" "helpers.podTemplate") }}
+      + {{ include $changed (list "spec" "kubeadm.helpers.podTemplate") }}
   - name: sources
     expression: >-
       {{ include $changed (list "spec" "from") }}

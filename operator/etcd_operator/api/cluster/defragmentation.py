@@ -34,7 +34,7 @@ class DefragmentationSpec(ApiModel):
     do not apply during a NOSPACE alarm, or to a request with the annotation externaletcd.io/defragment.
     """
 
-    automatic: bool | None = None
+    enabled: bool | None = None
     """Whether the operator defragments by itself. If omitted, it does so unless the cluster has only one member."""
     min_unused_percent: Annotated[int, Field(ge=10, le=99)] = 45
     """Percentage of a database file that must be unused before an automatic defragmentation.

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 
-_NO_DEFRAGMENTATION = "spec.defragmentation.automatic is false, or omitted with one member"
-_INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.automatic to true, or remove these fields."}
+_NO_DEFRAGMENTATION = "spec.defragmentation.enabled is false, or omitted with one member"
+_INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.enabled to true, or remove these fields."}
 
 
 def describe_inactive_fields(spec: EtcdClusterSpec, customized_paths: Sequence[str]) -> Iterator[str]:

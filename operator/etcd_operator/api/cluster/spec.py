@@ -182,6 +182,32 @@ class StorageSpec(ApiModel):
         return self.size or Quantity("8Gi")
 
 
+class HibernationSpec(ApiModel):
+    """Stops all pods and keeps the volumes.
+
+    While the cluster is hibernated, certificates are renewed, and changes to the members wait until it resumes.
+    """
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        Rule(
+            "self.enabled || !self.force",
+            "must be false while spec.hibernation.enabled is false: it would also force the next hibernation",
+            field_path=".force",
+        ),
+    )
+
+    enabled: bool = False
+    """If true, all pods stop. Set it back to false to resume the cluster with the same cluster ID and data.
+
+    A hibernation is refused while bound API servers use the cluster. It waits for running backups, for unhealthy
+    members, and for an operation in progress, such as a restore or a rolling restart.
+    """
+    force: bool = False
+    """If true, the cluster hibernates despite bound API servers, running backups and unhealthy members. It still waits
+    for an operation in progress. Set it back to false together with enabled.
+    """
+
+
 _MEMBERS_RULES = (
     Rule(
         "self < 1 || self > 7 || self % 2 == 1",
@@ -193,7 +219,7 @@ _MEMBERS_RULES = (
     ),
     Rule(
         "self >= 1",
-        "must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation to Enabled",
+        "must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation.enabled to true",
     ),
 )
 _VERSION_RULES = (
@@ -282,18 +308,13 @@ class EtcdClusterSpec(ApiModel):
 
     A paused cluster is not Ready, even if it is healthy. The Available condition reports whether clients can write.
     """
-    hibernation: Literal["Disabled", "Enabled", "Forced"] = "Disabled"
-    """Enabled stops all pods and keeps the volumes. Disabled resumes the cluster with the same cluster ID and data.
-
-    Enabled is refused while bound API servers use the cluster, and waits for running backups and for unhealthy members.
-    Forced skips these checks. Both wait for an operation in progress, such as a restore or a rolling restart. While the
-    cluster is hibernated, certificates are renewed, and changes to the members wait until it resumes.
-    """
+    hibernation: HibernationSpec = Field(default_factory=HibernationSpec)
+    """Stops all pods of a cluster that is not needed for a while, and keeps its data."""
 
     @property
     def stops_when_unused(self) -> bool:
         """Whether the members must stop as soon as no API server or backup uses them."""
-        return self.hibernation == "Enabled"
+        return self.hibernation.enabled and not self.hibernation.force
 
     @property
     def signs_tokens(self) -> bool:
@@ -302,9 +323,9 @@ class EtcdClusterSpec(ApiModel):
 
     @property
     def defragments_automatically(self) -> bool:
-        """The value of `defragmentation.automatic`. Off by default with one member, where it would cause an outage."""
-        automatic = self.defragmentation.automatic
-        return self.members > 1 if automatic is None else automatic
+        """The value of `defragmentation.enabled`. Off by default with one member, where it would cause an outage."""
+        enabled = self.defragmentation.enabled
+        return self.members > 1 if enabled is None else enabled
 
 
 class EtcdCluster(CustomResource):
@@ -355,9 +376,9 @@ class EtcdCluster(CustomResource):
             field_path=".spec.bootstrap.from",
         ),
         Rule(
-            "self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'",
-            "must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods stop",
-            field_path=".spec.hibernation",
+            "self.spec.storage.medium != 'Memory' || !self.spec.hibernation.enabled",
+            "must be false while spec.storage.medium is Memory: all data would be lost when the pods stop",
+            field_path=".spec.hibernation.enabled",
         ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.bootstrap)"

@@ -176,7 +176,7 @@ class VolumeReplacement(ApiModel):
     """Time after which the operator no longer deletes the claim."""
 
 
-class AgentStatus(ApiModel):
+class HelpersStatus(ApiModel):
     """The image of helper pods. The kubectl plugin uses it to upload a snapshot."""
 
     image: LongText
@@ -245,7 +245,7 @@ class EtcdClusterStatus(ResourceStatus):
     """Time when the current rolling restart began. Omitted while a member's pod or volume has a known problem."""
     operator_rollout: OperatorRollout | None = None
     """The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports its state."""
-    agent: AgentStatus | None = None
+    helpers: HelpersStatus | None = None
     """The image of helper pods. Omitted if the operator cannot determine it."""
     bootstrap: Bootstrap | None = None
     """Record of the completed bootstrap. It prevents the cluster from being bootstrapped again."""

@@ -44,7 +44,7 @@ class BindingExecutor(Executor):
         # Only a Secret with our labels is overwritten. Creating one fails if the name is taken.
         write = self._target.apply if agent_name(node) in observed.control_plane.secrets else self._target.create
         await write(agent_secret(node, step.task, step.files))
-        settings = observed.binding.spec.agent or HelperSpec()
+        settings = observed.binding.spec.helpers or HelperSpec()
         pod = agent_pod(
             node, step.task, step.files, binding=observed.identity, image=observed.agent_image, settings=settings
         )

@@ -231,8 +231,8 @@ class Builder:
             "prefix": kubeadm.prefix,
             "target": {"kubeadm": target},
         }
-        if kubeadm.agent:
-            spec["agent"] = as_json(kubeadm.agent)
+        if kubeadm.helpers:
+            spec["helpers"] = as_json(kubeadm.helpers)
         binding = self._manifest(API_VERSION, "ApiServerBinding", self.migration.metadata.name, spec)
         binding["metadata"]["annotations"][MIGRATION_INSTRUCTIONS] = instructions.to_annotation()
         binding["metadata"].pop("ownerReferences", None)

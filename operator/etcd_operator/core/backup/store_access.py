@@ -152,7 +152,7 @@ def backup_settings_problems(settings: HelperSpec, store: Store) -> list[str]:
 
     A restore does not get these settings. If they were needed to reach the store, the backup could not be restored.
     """
-    if problems := helper_problems(settings, "spec"):
+    if problems := helper_problems(settings, "spec.helpers"):
         return problems
     if store.object_store is None:
         return []
@@ -170,8 +170,8 @@ def backup_settings_problems(settings: HelperSpec, store: Store) -> list[str]:
     if not fields:
         return []
     message = (
-        f"The field spec.podTemplate sets {list_names(fields)}, which a restore would lack. Use proxyURL, caRef, "
-        "credentialsRef or serviceAccountName in spec.store instead. Put other settings for the store in "
+        f"The field spec.helpers.podTemplate sets {list_names(fields)}, which a restore would lack. Use proxyURL, "
+        "caRef, credentialsRef or serviceAccountName in spec.store instead. Put other settings for the store in "
         "spec.helpers.podTemplate of the EtcdCluster, and of any new cluster that you restore into."
     )
     return [message]

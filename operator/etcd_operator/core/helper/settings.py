@@ -73,7 +73,7 @@ def layer_settings(base: HelperSpec, override: HelperSpec) -> HelperSpec:
 
 
 def helper_problems(settings: HelperSpec, path: str) -> list[str]:
-    """Return one message for each reason why the user's settings at `path`, such as `spec.agent`, cannot be used."""
+    """Return one message for each reason why the user's settings at `path`, such as `spec.helpers`, cannot be used."""
     template = settings.pod_template
     return template_problems(template, f"{path}.podTemplate", container=HELPER_CONTAINER, volumes=RESERVED_VOLUMES)
 

@@ -265,9 +265,9 @@ def test_authentication_of_adopted_data_stays_enabled(world: World) -> None:
 
 def test_client_that_is_removed_during_hibernation_has_no_access_after_the_resume(world: World) -> None:
     apply(world, WEB, BATCH)
-    world.apply(controlled(WEB, BATCH, hibernation="Enabled"))
+    world.apply(controlled(WEB, BATCH, hibernation={"enabled": True}))
     run_until(world, lambda: world.has_condition_reason("Hibernated"))
-    world.apply(controlled(BATCH, hibernation="Enabled"))
+    world.apply(controlled(BATCH, hibernation={"enabled": True}))
     run(world, 5)
     assert not processes(world)
     admitted_web: set[Process] = set()

@@ -77,7 +77,7 @@ def pause(world: World) -> None:
 
 
 def hibernate(world: World) -> None:
-    world.edit("EtcdCluster", "a", {"spec": {"hibernation": "Enabled"}})
+    world.edit("EtcdCluster", "a", {"spec": {"hibernation": {"enabled": True}}})
     run(world, 15)
 
 

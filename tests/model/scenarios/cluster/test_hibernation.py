@@ -24,15 +24,15 @@ def world() -> Iterator[World]:
     created.close()
 
 
-def hibernate(world: World, mode: str = "Enabled") -> list[str]:
-    change(world, hibernation=mode)
+def hibernate(world: World, *, force: bool = False) -> list[str]:
+    change(world, hibernation={"enabled": True, "force": force})
     phases = run_to(world, "Hibernated")
     assert not world.store.all("Pod")
     return phases
 
 
 def resume(world: World) -> list[str]:
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     phases = run_to(world, "Ready")
     world.settle()
     assert world.write()
@@ -84,10 +84,10 @@ def test_cluster_resumes_with_its_identity_and_data(fields: dict[str, Any]) -> N
 
 def test_hibernation_survives_a_crash_after_every_write(world: World) -> None:
     before = identity(world)
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     phases = run_to(world, "Hibernated", "crash after")
     assert not world.store.all("Pod")
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     phases += run_to(world, "Ready", "crash after")
     world.settle()
     assert identity(world) == before
@@ -96,14 +96,14 @@ def test_hibernation_survives_a_crash_after_every_write(world: World) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash after", "fail after", "between"])
-@pytest.mark.parametrize("mode", ["Enabled", "Disabled"])
-def test_request_can_be_reversed_after_a_fault_at_any_write(world: World, fault: Fault, mode: str) -> None:
+@pytest.mark.parametrize("enabled", [True, False])
+def test_request_can_be_reversed_after_a_fault_at_any_write(world: World, fault: Fault, enabled: bool) -> None:
     before = identity(world)
-    if mode == "Disabled":
+    if not enabled:
         hibernate(world)
-    change(world, hibernation=mode)
+    change(world, hibernation={"enabled": enabled})
     with fault_at_any_write(world, fault, min_writes=3):
-        if mode == "Disabled":
+        if not enabled:
             hibernate(world)
         resume(world)
         assert identity(world) == before
@@ -120,7 +120,7 @@ def test_hibernated_cluster_costs_no_requests_and_is_polled_like_a_ready_one(wor
 
 def test_bound_api_server_blocks_hibernation_until_it_is_scaled_to_zero(world: World) -> None:
     bind_api_server(world)
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     run(world, 5)
     assert (status(world)["phase"], condition(world, "Ready")["reason"]) == ("Blocked", "HibernationBlocked")
     assert "ns/api" in status(world)["message"]
@@ -136,15 +136,15 @@ def test_bound_api_server_blocks_hibernation_until_it_is_scaled_to_zero(world: W
 def test_forced_hibernation_ignores_api_servers_and_backups(world: World) -> None:
     bind_api_server(world)
     world.set_backup_status("b", phase="Running")
-    hibernate(world, "Forced")
-    change(world, hibernation="Enabled")
+    hibernate(world, force=True)
+    change(world, hibernation={"enabled": True, "force": False})
     run(world, 5)
     assert status(world)["phase"] == "Hibernated"
 
 
 def test_running_backup_finishes_first(world: World) -> None:
     world.set_backup_status("b", phase="Running")
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     run(world, 5)
     assert condition(world, "Progressing")["reason"] == "HibernationPending"
     assert world.write()
@@ -158,7 +158,7 @@ def test_operation_in_progress_finishes_first(name: str) -> None:
     world = steady_cluster(tls=name == "CA rotation")
     OPERATIONS[name](world)
     run(world, 1)
-    change(world, hibernation="Forced")
+    change(world, hibernation={"enabled": True, "force": True})
     run(world, 1)
     wait = "when no member is being defragmented" if name == "defragmentation" else f"after the {name}"
     assert f"hibernates {wait}" in status(world)["message"]
@@ -179,7 +179,7 @@ def test_halted_upgrade_blocks_even_a_forced_hibernation() -> None:
 
     change(world, version="3.7.3")
     run(world, 200, until=lambda: "3.7.3" in versions())
-    change(world, options={"extra": {"no-such-option": "1"}}, hibernation="Forced")
+    change(world, options={"extra": {"no-such-option": "1"}}, hibernation={"enabled": True, "force": True})
     run(world, 15)
     assert versions() == {"3.6.16", "3.7.3"}
     assert "Finish or revert the change" in status(world)["message"]
@@ -195,7 +195,7 @@ def test_forced_hibernation_cancels_a_defragmentation_that_waits(world: World) -
     world.delete("Pod", status(world)["leader"])
     run(world, 5)
     assert "Waiting to defragment" in status(world)["defragmentation"]["run"]["message"]
-    hibernate(world, "Forced")
+    hibernate(world, force=True)
     assert status(world)["defragmentation"]["run"]["phase"] == "Canceled"
 
 
@@ -203,7 +203,7 @@ def test_forced_hibernation_cancels_a_defragmentation_that_waits(world: World) -
 def test_pause_during_a_resume_does_not_hide_a_quorum_loss(world: World, reconciles: int) -> None:
     hibernate(world)
     world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     run(world, reconciles)
     change(world, paused=True)
     run(world, 5)
@@ -218,12 +218,12 @@ def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
     world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
     world.delete("Pod", "a-0")
     world.delete("Pod", "a-1")
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     run(world, 10)
     assert status(world)["phase"] == "QuorumLost"
-    assert "set spec.hibernation to Forced" in status(world)["message"]
+    assert "set spec.hibernation.force to true" in status(world)["message"]
 
-    hibernate(world, "Forced")
+    hibernate(world, force=True)
     change(world, recovery={"forceFrom": "a-2", "acceptDataLoss": True})
     world.kubernetes.nodes.unschedulable.clear()
     resume(world)
@@ -234,7 +234,7 @@ def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
 def test_pod_with_the_only_copy_of_the_data_is_never_stopped(in_memory: bool) -> None:
     world = steady_cluster(storage=MEMORY) if in_memory else steady_cluster(members=1)
     world.lose_claim("a-0", with_pod=False)
-    change(world, hibernation="Forced")
+    change(world, hibernation={"enabled": True, "force": True})
     run(world, 10)
     assert "cannot hibernate" in status(world)["message"]
     assert world.write()
@@ -244,7 +244,7 @@ def test_pod_with_the_only_copy_of_the_data_is_never_stopped(in_memory: bool) ->
 def test_cluster_that_is_created_hibernated_bootstraps_when_it_resumes() -> None:
     world = World()
     world.kubernetes.admits = lambda pod: pytest.fail("a pod was created")
-    world.apply(spec(tls=True, hibernation="Enabled"))
+    world.apply(spec(tls=True, hibernation={"enabled": True}))
     run_to(world, "Hibernated")
     change(world, members=1)
     run(world, 3)
@@ -266,7 +266,7 @@ def test_spec_changes_wait_until_the_cluster_has_resumed() -> None:
     assert status(world)["pendingChanges"] == [
         "spec.members, spec.storage, spec.version: The change is applied after the cluster resumes."
     ]
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     run(world, 20, until=lambda: len(world.etcd.processes) == 3)
     assert {process.version for process in world.etcd.processes.values()} == {"3.6.16"}
     world.settle()
@@ -314,7 +314,7 @@ def test_member_whose_node_is_missing_is_replaced_only_after_the_grace_period(wo
     hibernate(world)
     voters = set(world.membership.voters)
     world.lose_node("a-2")
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     for _ in range(20):
         run(world, 1)
         world.tick(10)
@@ -328,7 +328,7 @@ def test_member_whose_node_is_missing_is_replaced_only_after_the_grace_period(wo
 def test_quorum_loss_is_reported_after_a_grace_period_that_starts_with_the_pods(world: World) -> None:
     hibernate(world)
     world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     world.reconcile({1: "crash after"})
     world.tick(3600)
     run(world, 10)
@@ -357,7 +357,7 @@ def test_quorum_recovery_is_possible_after_most_volumes_were_lost(world: World) 
     world.lose_claim("a-1")
     run(world, 3)
     assert "without a quorum" in status(world)["message"]
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False, "force": False})
     run(world, 20)
     assert status(world)["phase"] == "QuorumLost"
     change(world, recovery={"forceFrom": "a-2", "acceptDataLoss": True})
@@ -371,7 +371,7 @@ def test_recreated_cluster_stays_hibernated_on_its_retained_volumes(world: World
     world.delete("EtcdCluster", "a")
     world.settle()
     world.kubernetes.admits = lambda pod: pytest.fail("a pod was created")
-    world.apply(spec(hibernation="Enabled"))
+    world.apply(spec(hibernation={"enabled": True}))
     run_to(world, "Hibernated")
     assert status(world)["clusterID"] == before[0]
     world.kubernetes.admits = lambda pod: True
@@ -406,7 +406,7 @@ def test_drift_does_not_wake_the_cluster(world: World) -> None:
 
 def test_pod_on_a_failed_node_is_reported(world: World) -> None:
     world.kubernetes.fail_node((world.store.get("Pod", "a-2") or {})["spec"]["nodeName"])
-    change(world, hibernation="Forced")
+    change(world, hibernation={"enabled": True, "force": True})
     run(world, 5)
     world.tick(120)
     run(world, 1)
@@ -415,7 +415,7 @@ def test_pod_on_a_failed_node_is_reported(world: World) -> None:
 
 def test_rejected_scale_down_is_reported_and_the_cluster_stays_available(world: World) -> None:
     world.operator.kube.denied["apply StatefulSet"] = Forbidden(status=403, reason="Forbidden", message="denied")
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     run(world, 5)
     assert (status(world)["phase"], condition(world, "Degraded")["reason"]) == ("Blocked", "Forbidden")
     assert condition(world, "Available")["status"] == "True"
@@ -440,7 +440,7 @@ def test_request_during_an_operator_rollout_does_not_hold_up_other_clusters(
     change_member_pod(monkeypatch)
     world.operator.restart()
     run(world, 10, until=lambda: "startedAt" in status(world).get("operatorRollout", {}))
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     run_to(world, "Blocked" if is_bound else "Hibernated")
     assert "operatorRollout" not in status(world)
     assert not [event for event in warnings(world) if "RolloutFailed" in event]

@@ -151,7 +151,7 @@ def lose_pods(world: World, *names: str) -> None:
 
 
 def hibernate_and_resume(world: World) -> None:
-    world.apply(spec(hibernation="Enabled"))
+    world.apply(spec(hibernation={"enabled": True}))
     run_until(world, lambda: not world.store.all("Pod"))
     world.apply(spec())
 

@@ -19,9 +19,9 @@ def creation() -> World:
 
 
 def wake(world: World) -> None:
-    change(world, hibernation="Enabled")
+    change(world, hibernation={"enabled": True})
     run_to(world, "Hibernated")
-    change(world, hibernation="Disabled")
+    change(world, hibernation={"enabled": False})
 
 
 def recreate(world: World) -> None:

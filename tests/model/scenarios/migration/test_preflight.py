@@ -47,7 +47,7 @@ BLOCKERS: dict[str, tuple[Callable[[MigrationWorld], object], str]] = {
     "not empty": (_write_to_target, "TargetInUse"),
     "missing": (lambda world: world.delete("EtcdCluster", "a"), "TargetNotFound"),
     "paused": (_edit_target(paused=True), "TargetUnsuitable"),
-    "hibernated": (_edit_target(hibernation="Enabled"), "TargetUnsuitable"),
+    "hibernated": (_edit_target(hibernation={"enabled": True}), "TargetUnsuitable"),
     "being restored": (lambda world: world.request_restore("r", "b"), "TargetNotReady"),
     "fenced": (lambda world: world.fence(0xFE9CE000 << 32), "TargetNotReady"),
     "bound": (_add_binding("api", "a"), "TargetInUse"),

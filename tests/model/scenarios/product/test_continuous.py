@@ -220,11 +220,11 @@ def test_window_is_closed_if_neither_the_operator_nor_the_recorder_knows_its_end
 
 def test_hibernation_stops_the_recorder_and_is_no_problem(world: Simulation) -> None:
     record(world)
-    world.user.edit("EtcdCluster", "a", hibernation="Enabled")
+    world.user.edit("EtcdCluster", "a", hibernation={"enabled": True})
     world.settle()
     world.run(3, seconds=300)
     assert (world.is_ready(*SCHEDULE), world.recorders.pods(), len(windows(world))) == (True, [], 1)
-    world.user.edit("EtcdCluster", "a", hibernation="Disabled")
+    world.user.edit("EtcdCluster", "a", hibernation={"enabled": False})
     world.settle()
     wait_until_recording(world)
     world.applications.add("a")

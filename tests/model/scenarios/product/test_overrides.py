@@ -291,7 +291,7 @@ def test_migration_does_not_overwrite_an_override_cluster(world: Simulation) -> 
 def test_hibernation_waits_for_the_api_server(world: Simulation) -> None:
     start_clusters(world)
     start_with_events(world)
-    world.user.edit(CLUSTER, "e", hibernation="Enabled")
+    world.user.edit(CLUSTER, "e", hibernation={"enabled": True})
     world.settle()
     assert world.leader("e")
     world.user.scale_api_server("red", 0)

@@ -224,8 +224,8 @@ def test_ordinary_use_is_never_reported(world: Simulation, fields: Manifest) -> 
     wait_for_listing(world)
     world.user.edit("EtcdRestore", "a-back", rollback=True)
     wait_for_listing(world)
-    for hibernation in ("Enabled", "Disabled"):
-        world.user.edit(*CLUSTER, hibernation=hibernation)
+    for enabled in (True, False):
+        world.user.edit(*CLUSTER, hibernation={"enabled": enabled})
         world.settle()
     world.applications.clear()
     run_schedule(world)

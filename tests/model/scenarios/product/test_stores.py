@@ -65,10 +65,10 @@ def test_hibernation_ends_the_store_test_until_the_cluster_resumes(world: Simula
     world.bucket.set_state("unreachable")
     world.user.schedule("a", 2)
     world.run(5)
-    world.user.edit("EtcdCluster", "a", hibernation="Enabled")
+    world.user.edit("EtcdCluster", "a", hibernation={"enabled": True})
     world.settle()
     assert store_objects(world) == []
-    world.user.edit("EtcdCluster", "a", hibernation="Disabled")
+    world.user.edit("EtcdCluster", "a", hibernation={"enabled": False})
     world.settle()
     assert "has not passed its test" in world.status(*SCHEDULE)["message"]
 

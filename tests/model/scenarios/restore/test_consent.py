@@ -199,7 +199,7 @@ def test_expired_restore_is_skipped_when_its_manifest_is_applied_again(world: Wo
 # --- The cluster that the user meant
 
 
-@pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": "Enabled"}])
+@pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": {"enabled": True}}])
 def test_resuming_a_cluster_does_not_start_a_restore(world: World, stopped: Manifest) -> None:
     world.apply(spec(members=1, **stopped))
     run(world, 10)

@@ -408,11 +408,11 @@ def test_copy_that_never_had_a_quorum_is_rolled_back() -> None:
 
 def test_pending_restart_blocks_the_hibernation_until_it_is_reverted() -> None:
     world = fenced(steady_cluster(members=1))
-    world.apply(spec(1, options={"snapshotCount": 5000}, hibernation="Enabled"))
+    world.apply(spec(1, options={"snapshotCount": 5000}, hibernation={"enabled": True}))
     run(world, 5)
     assert condition(world, "Progressing")["reason"] == "HibernationBlocked"
     assert "Revert the change" in condition(world, "Progressing")["message"]
-    world.apply(spec(1, hibernation="Enabled"))
+    world.apply(spec(1, hibernation={"enabled": True}))
     run_until(world, lambda: status(world)["phase"] == "Hibernated")
     world.close()
 

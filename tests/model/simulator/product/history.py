@@ -232,7 +232,7 @@ class History:
         self._note("the faults end")
         world = self._world
         world.faults.end_all()
-        scene.edit(paused=False, hibernation="Disabled")
+        scene.edit(paused=False, hibernation={"enabled": False, "force": False})
         if not world.run_until_idle():
             self._skip_failing_revision_bump(scene)
         self._recover_as_advised(scene)
@@ -317,7 +317,7 @@ class History:
             self._world.user.rebuild(scene.cluster, choose_backup(scene))
             return
         spec = {**self._world.user.specs["EtcdCluster", scene.cluster], "bootstrap": {}, "paused": False}
-        spec["hibernation"] = "Disabled"
+        spec["hibernation"] = {"enabled": False, "force": False}
         if self._world.bucket.backups and scene.chance(0.7):
             source = choose_backup(scene)
             spec["bootstrap"] = {"from": source if "name" in source else self._newest_backup()}

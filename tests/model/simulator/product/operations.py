@@ -418,8 +418,8 @@ OPERATIONS: dict[str, Operation] = {
         is_active=lambda scene: scene.status.get("defragmentation", {}).get("run", {}).get("phase") == "Running",
     ),
     "hibernation": Operation(
-        start=lambda scene: scene.edit(hibernation=scene.random.choice(["Enabled", "Forced"])),
-        revert=lambda scene: scene.edit(hibernation="Disabled"),
+        start=lambda scene: scene.edit(hibernation={"enabled": True, "force": scene.random.choice([False, True])}),
+        revert=lambda scene: scene.edit(hibernation={"enabled": False, "force": False}),
         is_active=lambda scene: scene.status.get("phase") in ("Hibernating", "Hibernated", "Resuming"),
     ),
     "access control": Operation(

@@ -331,7 +331,11 @@ class User:
 
     def rebuild(self, cluster: str, source: Manifest | None) -> None:
         """Create a deleted cluster again, with its last spec and with `source` as `spec.bootstrap.from`."""
-        spec = {**self.specs["EtcdCluster", cluster], "paused": False, "hibernation": "Disabled"}
+        spec = {
+            **self.specs["EtcdCluster", cluster],
+            "paused": False,
+            "hibernation": {"enabled": False, "force": False},
+        }
         spec["bootstrap"] = self._source_fields(cluster, source) if source else {}
         if self.create("EtcdCluster", cluster, spec) and source:
             self._ledger.chosen_backups.add(cluster)

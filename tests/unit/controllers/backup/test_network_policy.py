@@ -79,10 +79,10 @@ def test_volume_backup_cannot_reach_an_object_store() -> None:
 @pytest.mark.parametrize("field", ["containers", "initContainers"])
 def test_additional_container_gets_no_open_egress(field: str) -> None:
     template = {"spec": {field: [{"name": "shell", "image": "shell"}]}}
-    policy = policy_with({}, podTemplate=template)
+    policy = policy_with({}, helpers={"podTemplate": template})
     assert policy is not None
     assert (policy["spec"]["policyTypes"], policy["spec"].get("egress")) == (["Ingress"], None)
-    assert {"to": [STORE]} in egress_with({"backupsTo": [STORE]}, podTemplate=template)
+    assert {"to": [STORE]} in egress_with({"backupsTo": [STORE]}, helpers={"podTemplate": template})
 
 
 def test_disabled_policy_is_not_built() -> None:

@@ -111,7 +111,7 @@ def test_mount_failure_is_reported_from_events() -> None:
 def test_changed_settings_replace_a_waiting_job(kind: str) -> None:
     world = started()
     resources = {"resources": {"limits": {"cpu": "100m"}}}
-    change(world, kind, {"spec": {"helpers": resources} if kind == "EtcdCluster" else resources})
+    change(world, kind, {"spec": {"helpers": resources}})
     assert only(world, "Job")["spec"]["template"]["spec"]["containers"][0]["resources"] == resources["resources"]
 
 
@@ -119,12 +119,12 @@ def test_changed_settings_do_not_interrupt_a_running_attempt() -> None:
     world = started()
     running = [{"name": "backup", "state": {"running": {}}}]
     create_pod(world, status={"phase": "Running", "containerStatuses": running})
-    change(world, "EtcdBackup", {"spec": {"resources": {"limits": {"cpu": "100m"}}}})
+    change(world, "EtcdBackup", {"spec": {"helpers": {"resources": {"limits": {"cpu": "100m"}}}}})
     assert not [write for write in world.writes if write.startswith("delete")]
 
 
 def test_unusable_template_blocks_the_backup() -> None:
-    world = started(podTemplate={"spec": {"restartPolicy": "Always"}})
+    world = started(helpers={"podTemplate": {"spec": {"restartPolicy": "Always"}}})
     assert (world.status["conditions"][0]["reason"], world.jobs()) == ("InvalidSpec", [])
 
 

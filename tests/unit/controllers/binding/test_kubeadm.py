@@ -768,7 +768,7 @@ def test_agent_finishes_while_injected_sidecar_runs() -> None:
 
 
 def with_agent_settings(observed: Observation, **settings: Any) -> Observation:
-    spec = observed.binding.spec.model_copy(update={"agent": HelperSpec.model_validate(settings)})
+    spec = observed.binding.spec.model_copy(update={"helpers": HelperSpec.model_validate(settings)})
     return replace(observed, binding=observed.binding.model_copy(update={"spec": spec}))
 
 
@@ -786,4 +786,4 @@ def test_changed_settings_replace_only_an_agent_that_has_not_started(is_running:
 def test_invalid_agent_settings_are_reported() -> None:
     step = next_step(with_agent_settings(observe_nodes(node("n1")), podTemplate={"spec": {"hostNetwork": False}}))
     assert isinstance(step, Problem)
-    assert "spec.agent.podTemplate.spec.hostNetwork" in step.message
+    assert "spec.helpers.podTemplate.spec.hostNetwork" in step.message

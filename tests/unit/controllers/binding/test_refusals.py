@@ -458,7 +458,7 @@ def test_original_etcd_of_an_earlier_binding_is_not_inherited(owner: str, is_kep
 
 
 def test_no_agent_starts_with_invalid_settings() -> None:
-    spec = {"agent": {"podTemplate": {"spec": {"containers": [{"name": "helper", "command": ["sh"]}]}}}}
+    spec = {"helpers": {"podTemplate": {"spec": {"containers": [{"name": "helper", "command": ["sh"]}]}}}}
     observed = renewal.observe(renewal.without_agent("n1"))
     assert renewal.renewal_steps(observed)
     assert not renewal.renewal_steps(with_binding(observed, spec=spec))

@@ -707,6 +707,6 @@ def test_last_field_manager_of_arguments_is_identified() -> None:
 
 @pytest.mark.parametrize(("phase", "expected"), [("Hibernated", "ClusterHibernated"), ("Blocked", "")])
 def test_binding_waits_for_a_hibernated_cluster_but_not_for_a_refused_request(phase: str, expected: str) -> None:
-    manifest = cluster(hibernation="Enabled").model_dump(by_alias=True, exclude_none=True, mode="json")
+    manifest = cluster(hibernation={"enabled": True}).model_dump(by_alias=True, exclude_none=True, mode="json")
     manifest["status"] |= {"phase": phase, "conditions": []}
     assert reason(make_observation(cluster=EtcdCluster.model_validate(manifest))) == expected

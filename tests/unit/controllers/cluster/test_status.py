@@ -518,7 +518,7 @@ def test_adopted_volumes_from_the_requested_backup_are_ready() -> None:
 
 def test_status_names_the_image_of_helper_pods() -> None:
     observed = replace(observation(), agent_image="operator:1", agent_pull_secrets=("registry",))
-    agent = status_for(make_state(observed)).agent
+    agent = status_for(make_state(observed)).helpers
     assert agent is not None
     assert (agent.image, agent.pull_secrets) == ("operator:1", ("registry",))
-    assert status_for(make_state(replace(observed, agent_image=""))).agent is None
+    assert status_for(make_state(replace(observed, agent_image=""))).helpers is None

@@ -316,7 +316,7 @@ def test_readiness_for_cutover_needs_every_check(changes: Changes, expected: str
         ({"cluster": {"spec": {"storage": {"size": "1Mi"}}}}, cancels("TargetUnsuitable")),
         ({"cluster": {"spec": {"options": {"quotaBackendBytes": "1Mi"}}}}, cancels("TargetUnsuitable")),
         ({"cluster": {"spec": {"paused": True}}}, cancels("TargetUnsuitable")),
-        ({"cluster": {"spec": {"hibernation": "Enabled"}}}, cancels("TargetUnsuitable")),
+        ({"cluster": {"spec": {"hibernation": {"enabled": True}}}}, cancels("TargetUnsuitable")),
         ({"cluster": requesting("another")}, []),
         ({"target": None}, []),
         ({"target": replace(EMPTY, alarms=(FENCE, fence_alarm(1)))}, []),

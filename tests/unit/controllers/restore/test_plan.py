@@ -388,7 +388,7 @@ MARKED_FINISHED = {"annotations": {FINISHED_REQUEST: REQUEST_ID}}
         (patched(cluster(state="Failed", failure="Superseded")), "Superseded"),
         (patched(changed(cluster(), spec={"paused": True})), "ClusterInactive"),
         (
-            patched(changed(cluster(phase="Hibernated", available="False"), spec={"hibernation": "Enabled"})),
+            patched(changed(cluster(phase="Hibernated", available="False"), spec={"hibernation": {"enabled": True}})),
             "ClusterInactive",
         ),
         (patched(cluster(), metadata=MARKED_FINISHED), "AlreadyFinished"),

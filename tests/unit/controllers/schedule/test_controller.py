@@ -295,10 +295,13 @@ def test_repeated_failures_escalate_to_overdue(world: World) -> None:
         ),
         ({"schedule": "0 0 31 2 *"}, "Schedule '0 0 31 2 *' is invalid: Bad day-of-month. Correct spec.schedule."),
         (
-            {"podTemplate": {"spec": {"hostNetwork": True}}},
-            "The field spec.podTemplate.spec.hostNetwork is managed by the operator. Remove it.",
+            {"helpers": {"podTemplate": {"spec": {"hostNetwork": True}}}},
+            "The field spec.helpers.podTemplate.spec.hostNetwork is managed by the operator. Remove it.",
         ),
-        ({"podTemplate": {"spec": {"tolerations": [{}] * 3000}}}, POD_TEMPLATE_LIMIT.describe("spec.podTemplate")),
+        (
+            {"helpers": {"podTemplate": {"spec": {"tolerations": [{}] * 3000}}}},
+            POD_TEMPLATE_LIMIT.describe("spec.helpers.podTemplate"),
+        ),
     ],
 )
 def test_invalid_schedule_is_reported_and_creates_no_backup(world: World, spec: Manifest, expected: str) -> None:
@@ -474,7 +477,9 @@ def test_schedule_that_cannot_read_its_backups_alerts_until_it_can(world: World)
 def put_cluster(world: World, available: str, **status: Any) -> None:
     fields = {"conditions": [condition("Available", available)], **status}
     metadata = {"name": "a", "namespace": "ns"}
-    world.put({"kind": "EtcdCluster", "metadata": metadata, "spec": {"hibernation": "Enabled"}, "status": fields})
+    world.put(
+        {"kind": "EtcdCluster", "metadata": metadata, "spec": {"hibernation": {"enabled": True}}, "status": fields}
+    )
 
 
 def test_schedule_is_suspended_while_the_cluster_is_hibernated(world: World) -> None:

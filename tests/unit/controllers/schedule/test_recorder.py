@@ -275,7 +275,7 @@ def test_failed_replay_is_reported_and_recorded_before_its_pod_is_replaced() -> 
 @pytest.mark.parametrize(("containers", "has_egress"), [([], True), ([{"name": "extra", "image": "extra"}], False)])
 def test_replay_test_grants_no_egress_to_a_sidecar(containers: list[dict[str, str]], has_egress: bool) -> None:
     store = {"volume": None, "s3": {"bucket": "etcd"}}
-    observed = recorded(2, verify="Restore", store=store, podTemplate={"spec": {"containers": containers}})
+    observed = recorded(2, verify="Restore", store=store, helpers={"podTemplate": {"spec": {"containers": containers}}})
     for index in range(2):
         observed = with_backup(observed, index, store=store_identity(observed.schedule.spec.store))
     run = find_due_test(observed)

@@ -29,7 +29,7 @@ def check(cluster: Mapping[str, object], pod: Pod | None = None, **spec: object)
 def test_sidecar_of_a_schedule_gets_only_the_egress_that_the_cluster_lists(
     cluster: Mapping[str, object], verb: str
 ) -> None:
-    assert check(cluster, podTemplate=SIDECAR).steps()[0].action().startswith(f"{verb} NetworkPolicy")
+    assert check(cluster, helpers={"podTemplate": SIDECAR}).steps()[0].action().startswith(f"{verb} NetworkPolicy")
 
 
 def test_pod_is_replaced_after_its_network_access_changes() -> None:

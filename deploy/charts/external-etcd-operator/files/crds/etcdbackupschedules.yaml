@@ -569,90 +569,96 @@ spec:
                         - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s
                             and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
-                resources:
+                helpers:
                   description: |-
-                    Compute resources of each container in the pods of new backups.
+                    Customizations for the pods of new backups, the recorder, and the pods that test the store.
 
-                    If omitted, spec.helpers.resources of the EtcdCluster applies.
+                    They take precedence over spec.helpers of the EtcdCluster.
                   type: object
                   properties:
-                    requests:
-                      description: Resources that the scheduler reserves for the container. If only limits are set,
-                        requests default to them.
-                      type: object
-                      maxProperties: 8
-                      additionalProperties:
-                        maxLength: 32
-                        pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
-                        x-kubernetes-int-or-string: true
-                        anyOf:
-                          - type: integer
-                          - type: string
-                    limits:
-                      description: Maximum resources that the container can use. For etcd, allow memory of at least
-                        three times the database size, and avoid a CPU limit, because throttling can cause leader
-                        elections.
-                      type: object
-                      maxProperties: 8
-                      additionalProperties:
-                        maxLength: 32
-                        pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
-                        x-kubernetes-int-or-string: true
-                        anyOf:
-                          - type: integer
-                          - type: string
-                podTemplate:
-                  description: |-
-                    Customizations for the pods of new backups.
+                    resources:
+                      description: |-
+                        Compute resources of each container. They replace the defaults: small requests, and CPU and memory limits.
 
-                    They take precedence over spec.helpers.podTemplate of the EtcdCluster, and have the same form.
-                  type: object
-                  properties:
-                    metadata:
-                      description: Labels and annotations for the pods.
+                        Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much memory as a member.
                       type: object
                       properties:
-                        labels:
-                          description: Additional pod labels. They cannot override labels that the operator sets.
+                        requests:
+                          description: Resources that the scheduler reserves for the container. If only limits are
+                            set, requests default to them.
                           type: object
-                          maxProperties: 64
+                          maxProperties: 8
                           additionalProperties:
-                            type: string
-                            maxLength: 63
-                        annotations:
-                          description: Additional pod annotations. They cannot override annotations that the operator
-                            sets.
+                            maxLength: 32
+                            pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                            anyOf:
+                              - type: integer
+                              - type: string
+                        limits:
+                          description: Maximum resources that the container can use. For etcd, allow memory of at
+                            least three times the database size, and avoid a CPU limit, because throttling can cause
+                            leader elections.
                           type: object
-                          maxProperties: 64
+                          maxProperties: 8
                           additionalProperties:
-                            type: string
-                            maxLength: 16384
-                    userIDs:
-                      description: |-
-                        Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
-
-                        If omitted, the value is inherited from the members, whose default is Operator.
-                      type: string
-                      enum:
-                        - Operator
-                        - Platform
-                    spec:
-                      description: |-
-                        Partial pod spec that is merged into the generated one, as with kubectl patch. Objects are merged. Lists such as containers and volumes are merged by name, and other lists are replaced. A null value removes a field.
-
-                            spec:
-                              nodeSelector: {disk: nvme}
-                              tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]
-                              priorityClassName: system-cluster-critical
-                              containers:
-                              - name: log-shipper
-                                image: registry.example.com/shipper:1.4
-
-                        You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, node name, restart policy or network settings. A null value cannot remove the containers or volumes.
-
-                        The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
+                            maxLength: 32
+                            pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                            anyOf:
+                              - type: integer
+                              - type: string
+                    podTemplate:
+                      description: Customizations for the pods. A container named helper is merged into each of
+                        the operator's containers.
                       type: object
-                      x-kubernetes-preserve-unknown-fields: true
+                      properties:
+                        metadata:
+                          description: Labels and annotations for the pods.
+                          type: object
+                          properties:
+                            labels:
+                              description: Additional pod labels. They cannot override labels that the operator
+                                sets.
+                              type: object
+                              maxProperties: 64
+                              additionalProperties:
+                                type: string
+                                maxLength: 63
+                            annotations:
+                              description: Additional pod annotations. They cannot override annotations that the
+                                operator sets.
+                              type: object
+                              maxProperties: 64
+                              additionalProperties:
+                                type: string
+                                maxLength: 16384
+                        userIDs:
+                          description: |-
+                            Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them. Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller, such as OpenShift's security context constraints.
+
+                            If omitted, the value is inherited from the members, whose default is Operator.
+                          type: string
+                          enum:
+                            - Operator
+                            - Platform
+                        spec:
+                          description: |-
+                            Partial pod spec that is merged into the generated one, as with kubectl patch. Objects are merged. Lists such as containers and volumes are merged by name, and other lists are replaced. A null value removes a field.
+
+                                spec:
+                                  nodeSelector: {disk: nvme}
+                                  tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]
+                                  priorityClassName: system-cluster-critical
+                                  containers:
+                                  - name: log-shipper
+                                    image: registry.example.com/shipper:1.4
+
+                            You cannot override the command, image, ports or probes of the operator's containers, or the pod's host name, node name, restart policy or network settings. A null value cannot remove the containers or volumes.
+
+                            The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
             status:
               description: Observed state of the backup schedule.
               type: object

@@ -97,8 +97,8 @@ spec:
                       rule: self < 1 || self > 7 || self % 2 == 1
                     - message: 'must be 1, 3, 5 or 7: more than 7 members slow down writes'
                       rule: self <= 7
-                    - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation
-                        to Enabled'
+                    - message: 'must be 1, 3, 5 or 7: to stop the cluster and keep its data, set spec.hibernation.enabled
+                        to true'
                       rule: self >= 1
                   default: 3
                 version:
@@ -2389,7 +2389,7 @@ spec:
                   description: Automatic defragmentation of the database files. A change restarts no member.
                   type: object
                   properties:
-                    automatic:
+                    enabled:
                       description: Whether the operator defragments by itself. If omitted, it does so unless the
                         cluster has only one member.
                       type: boolean
@@ -2953,16 +2953,30 @@ spec:
                   type: boolean
                   default: false
                 hibernation:
-                  description: |-
-                    Enabled stops all pods and keeps the volumes. Disabled resumes the cluster with the same cluster ID and data.
+                  description: Stops all pods of a cluster that is not needed for a while, and keeps its data.
+                  type: object
+                  x-kubernetes-validations:
+                    - fieldPath: .force
+                      message: 'must be false while spec.hibernation.enabled is false: it would also force the next
+                        hibernation'
+                      rule: self.enabled || !self.force
+                  properties:
+                    enabled:
+                      description: |-
+                        If true, all pods stop. Set it back to false to resume the cluster with the same cluster ID and data.
 
-                    Enabled is refused while bound API servers use the cluster, and waits for running backups and for unhealthy members. Forced skips these checks. Both wait for an operation in progress, such as a restore or a rolling restart. While the cluster is hibernated, certificates are renewed, and changes to the members wait until it resumes.
-                  type: string
-                  enum:
-                    - Disabled
-                    - Enabled
-                    - Forced
-                  default: Disabled
+                        A hibernation is refused while bound API servers use the cluster. It waits for running backups, for unhealthy members, and for an operation in progress, such as a restore or a rolling restart.
+                      type: boolean
+                      default: false
+                    force:
+                      description: If true, the cluster hibernates despite bound API servers, running backups and
+                        unhealthy members. It still waits for an operation in progress. Set it back to false together
+                        with enabled.
+                      type: boolean
+                      default: false
+                  default:
+                    enabled: false
+                    force: false
               default:
                 members: 3
                 version: 3.7.3
@@ -3028,7 +3042,9 @@ spec:
                 bootstrap:
                   startEmptyIfNoBackup: false
                 paused: false
-                hibernation: Disabled
+                hibernation:
+                  enabled: false
+                  force: false
             status:
               description: Observed state of the etcd cluster.
               type: object
@@ -3480,7 +3496,7 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
-                agent:
+                helpers:
                   description: The image of helper pods. Omitted if the operator cannot determine it.
                   type: object
                   required:
@@ -4222,10 +4238,10 @@ spec:
               message: 'cannot be set while spec.storage.medium is Memory: a backup is restored to volumes. Use
                 the medium Disk'
               rule: self.spec.storage.medium != 'Memory' || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)
-            - fieldPath: .spec.hibernation
-              message: 'must be Disabled while spec.storage.medium is Memory: all data would be lost when the pods
+            - fieldPath: .spec.hibernation.enabled
+              message: 'must be false while spec.storage.medium is Memory: all data would be lost when the pods
                 stop'
-              rule: self.spec.storage.medium != 'Memory' || self.spec.hibernation == 'Disabled'
+              rule: self.spec.storage.medium != 'Memory' || !self.spec.hibernation.enabled
             - fieldPath: .spec.version
               message: cannot skip a minor version. Set a 3.6 version first, and wait until all members run it
               rule: '!has(oldSelf.status) || !has(oldSelf.status.bootstrap) || !(oldSelf.spec.version.startsWith(''3.5.'')

@@ -201,7 +201,7 @@ spec:
                       maxLength: 256
                       pattern: ^(/[A-Za-z0-9_-][A-Za-z0-9._-]*)+$
                       default: /registry
-                    agent:
+                    helpers:
                       description: Customizations for the pod that edits the manifest on each control plane node.
                       type: object
                       properties:

@@ -13,9 +13,7 @@ from etcd_operator.core.helper.status import describe_start_problem, helper_stat
 from etcd_operator.core.kube.names import BACKUP_ID
 from etcd_operator.core.problem import Problem, sentences
 
-_SETTINGS_HINT = (
-    "To change the pod, set spec.helpers in the EtcdCluster, or spec.resources and spec.podTemplate in the EtcdBackup."
-)
+_SETTINGS_HINT = "To change the pod, set spec.helpers in the EtcdCluster or in the EtcdBackup."
 
 
 def find_problem(observed: Observation) -> Problem | None:
@@ -85,7 +83,7 @@ def check_claim(observed: Observation) -> Problem | None:
 
 
 def check_settings(observed: Observation) -> Problem | None:
-    """Require a usable `spec.podTemplate`."""
+    """Require a usable `spec.helpers.podTemplate`."""
     problems = backup_settings_problems(observed.backup.spec.helpers, observed.backup.spec.store)
     return Problem(reason=BackupReason.INVALID_SPEC, message=sentences(*problems)) if problems else None
 

@@ -70,7 +70,7 @@ def find_stall(activity: Activity | None, observed: Observation, now: float) -> 
             return ""
         return (
             f"Container {activity.container} of the test restore did not finish within {_format_minutes(limit)}. "
-            "Check the store, the node's disk and spec.resources."
+            "Check the store, the node's disk and spec.helpers.resources."
         )
     progress = activity.progress
     if activity.silent_since is not None:

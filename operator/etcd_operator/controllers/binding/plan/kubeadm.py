@@ -91,7 +91,7 @@ def plan_renewal_step(observed: Observation, desired: EtcdClientConfig) -> Agent
     """Return the next step to update only the certificate files on the nodes, or None if there is none now."""
     assert observed.control_plane is not None
     files = certificate_files(observed, desired)
-    if not observed.agent_image or helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.agent"):
+    if not observed.agent_image or helper_problems(observed.binding.spec.helpers or HelperSpec(), "spec.helpers"):
         return None
     unfinished = (node.agent for node in observed.nodes if node.agent and not has_finished(node.agent))
     if any(agent.age(observed.control_plane_time) <= _agent_timeout(observed) for agent in unfinished):
@@ -366,7 +366,7 @@ def _run_agent(observed: Observation, node: ControlPlaneNode, task: Task, files:
 
     If the previous agent has just run the same task, wait until the mirror pod shows its change.
     """
-    if problems := helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.agent"):
+    if problems := helper_problems(observed.binding.spec.helpers or HelperSpec(), "spec.helpers"):
         return Problem(reason=Reason.INVALID_SPEC, message=sentences(*problems))
     if node.agent is None:
         return StartAgent(node=node.name, task=task, files=files)
@@ -415,7 +415,7 @@ def _handle_unfinished_agent(
     is_started = has_started(pod) or pod.phase != "Pending"
     image = pod.annotations.get(AGENT_IMAGE_ANNOTATION, observed.agent_image)
     outdated = task_digest(pod) != digest or observed.agent_image not in ("", image)
-    outdated |= has_outdated_settings(pod, observed.binding.spec.agent or HelperSpec())
+    outdated |= has_outdated_settings(pod, observed.binding.spec.helpers or HelperSpec())
     is_waiting = any(container.is_stuck for container in pod.containers) and pod.container(CONTAINER).running is None
     should_replace = outdated and (not is_started or is_waiting)
     if not pod.is_terminating and (should_replace or not (is_started or may_start)):

@@ -206,7 +206,7 @@ def _without_refused_settings(observed: Observation) -> Observation:
 
 def _find_problem(observed: Observation, migration: BindingMigration) -> Problem | None:
     """Return the first problem that only a migration has. The general rules must have passed."""
-    if problems := helper_problems(observed.binding.spec.agent or HelperSpec(), "spec.kubeadm.agent"):
+    if problems := helper_problems(observed.binding.spec.helpers or HelperSpec(), "spec.kubeadm.helpers"):
         return Problem(reason=Reason.INVALID_SPEC, message=sentences(*problems))
     for location, container in api_server_containers(observed):
         _, prefix = arguments.servers_and_prefix(container)

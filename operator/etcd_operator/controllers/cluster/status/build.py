@@ -12,11 +12,11 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.status import (
     DB_SIZE_TOLERANCE,
-    AgentStatus,
     Bootstrap,
     CertificateStatus,
     Endpoints,
     EtcdClusterStatus,
+    HelpersStatus,
     MemberStatus,
 )
 from etcd_operator.api.units import Quantity
@@ -123,7 +123,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         key_prefixes=prefix_owners(observed) or None,
         pending_changes=pending_changes(state, reports),
         operator_rollout=operator_rollout,
-        agent=_agent(state),
+        helpers=_helpers(state),
         bootstrap=_bootstrap(state),
         quorum_lost=None if reports.first(ReportKind.OUTAGE) else quorum_loss_status(state, lost=is_quorum_lost),
         restore=_restore(state, restore, outcome),
@@ -171,9 +171,9 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
 
 
-def _agent(state: ClusterState) -> AgentStatus | None:
+def _helpers(state: ClusterState) -> HelpersStatus | None:
     image = state.observed.agent_image
-    return AgentStatus(image=image, pull_secrets=state.observed.agent_pull_secrets) if image else None
+    return HelpersStatus(image=image, pull_secrets=state.observed.agent_pull_secrets) if image else None
 
 
 def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outcome) -> RestoreProgress | None:

@@ -316,8 +316,8 @@ def _find_pause_or_hibernation(observed: Observation) -> Problem | None:
     cluster = observed.cluster
     if cluster and cluster.spec.paused:
         return _not_reset(observed, "It is paused", action="Set its spec.paused to false.")
-    if cluster and cluster.spec.hibernation != "Disabled" and cluster.status.is_down_for_hibernation:
-        return _not_reset(observed, "It is hibernated", action="Set its spec.hibernation to Disabled.")
+    if cluster and cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation:
+        return _not_reset(observed, "It is hibernated", action="Set its spec.hibernation.enabled to false.")
     return None
 
 

@@ -104,8 +104,8 @@ def _describe_unsuitable_spec(cluster: EtcdCluster) -> str:
         return "stores its data in memory, so it cannot be restored in place. Migrate to a cluster with volumes."
     if cluster.spec.paused:
         return "is paused. Set its spec.paused to false."
-    if cluster.spec.hibernation != "Disabled":
-        return "is set to hibernate. Set its spec.hibernation to Disabled."
+    if cluster.spec.hibernation.enabled:
+        return "is set to hibernate. Set its spec.hibernation.enabled to false."
     return ""
 
 

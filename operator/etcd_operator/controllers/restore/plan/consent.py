@@ -70,7 +70,7 @@ def check_cluster_active(observed: Observation) -> Problem | None:
     cluster = observed.cluster
     if cluster is None or not cluster.status.bootstrap or not observed.awaits_submission:
         return None
-    is_hibernated = cluster.spec.hibernation != "Disabled" and cluster.status.is_down_for_hibernation
+    is_hibernated = cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation
     if not is_hibernated and not cluster.spec.paused:
         return None
     message = (

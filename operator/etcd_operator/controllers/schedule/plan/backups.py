@@ -36,9 +36,7 @@ def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
             "clusterRef": {"name": spec.cluster_ref.name},
             "store": spec.store.model_dump(by_alias=True, exclude_none=True, mode="json"),
             "verify": spec.verify,
-            **spec.model_dump(
-                include={"encryption", "resources", "pod_template"}, by_alias=True, exclude_defaults=True, mode="json"
-            ),
+            **spec.model_dump(include={"encryption", "helpers"}, by_alias=True, exclude_defaults=True, mode="json"),
         },
     }
 

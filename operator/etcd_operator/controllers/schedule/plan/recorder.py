@@ -224,7 +224,7 @@ def _describe_recorder(observed: Observation) -> Problem:
         return not_recording(_describe_obstacle(observed.schedule, obstacle))
     if recorder.deployment and (failure := recorder.deployment.condition("ReplicaFailure")).status == "True":
         cause = f"Deployment {name} cannot create its pod: {failure.message[:MAX_CAUSE_CHARACTERS]}"
-        return not_recording(sentences(cause, "Adjust that quota or policy, or set spec.resources."))
+        return not_recording(sentences(cause, "Adjust that quota or policy, or set spec.helpers.resources."))
     if pod and not report and (cause := describe_start_problem(pod, recorder.warnings, observed.at)):
         return not_recording(cause)
     if not report and (setup := describe_setup(pod, recorder.warnings, observed.at)):
@@ -239,7 +239,9 @@ def _describe_recorder(observed: Observation) -> Problem:
         )
     if report is None or report.lag_seconds < START_GRACE_PERIOD.total_seconds():
         return _waiting("Waiting for the recorder to catch up.")
-    return not_recording(report.problem[:MAX_CAUSE_CHARACTERS] or "It cannot keep up. Raise its CPU in spec.resources.")
+    return not_recording(
+        report.problem[:MAX_CAUSE_CHARACTERS] or "It cannot keep up. Raise its CPU in spec.helpers.resources."
+    )
 
 
 def not_recording(cause: str) -> Problem:

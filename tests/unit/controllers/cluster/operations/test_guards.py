@@ -259,13 +259,13 @@ def test_nothing_is_adopted_again_until_the_orphaning_is_recorded() -> None:
 
 
 @cases(
-    not_requested=given.spec(hibernation="Disabled"),
+    not_requested=given.spec(hibernation={"enabled": False}),
     bound=given.observed(consumers=ClusterConsumers(bindings=("ns/api",))),
     backup_runs=given.observed(consumers=ClusterConsumers(backups=("nightly",))),
     lagging_member=given.lagging("a-1"),
 )
 def test_cluster_does_not_hibernate(change: Change) -> None:
-    base = given.spec(hibernation="Enabled") + given.observed(consumers=ClusterConsumers())
+    base = given.spec(hibernation={"enabled": True}) + given.observed(consumers=ClusterConsumers())
     assert_prevents(change, hibernate, base)
 
 
@@ -279,7 +279,7 @@ def test_cluster_does_not_hibernate(change: Change) -> None:
     + given.annotations("pods", "a-1", template_hash="new"),
 )
 def test_hibernation_cannot_be_forced(change: Change) -> None:
-    base = given.spec(hibernation="Forced")
+    base = given.spec(hibernation={"enabled": True, "force": True})
     assert_prevents(change, hibernate, base)
 
 

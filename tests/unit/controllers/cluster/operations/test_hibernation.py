@@ -12,7 +12,7 @@ from support.status import progressing_condition, status_for
 
 def without_members() -> Observation:
     """Build a hibernated cluster whose members have stopped, and whose proxies still run."""
-    requested = apply_plans(with_spec(proxied(), hibernation="Forced"))
+    requested = apply_plans(with_spec(proxied(), hibernation={"enabled": True, "force": True}))
     return with_proxy_config(replace(without(requested, "pods"), answers={}))
 
 
@@ -32,7 +32,7 @@ def test_cluster_is_hibernated_only_after_the_proxy_pods_are_gone() -> None:
 
 
 def test_unknown_consumers_block_hibernation() -> None:
-    unknown = with_spec(observation(), hibernation="Enabled")
+    unknown = with_spec(observation(), hibernation={"enabled": True})
     assert not plan_for(unknown).steps
     assert progressing_condition(make_state(unknown)).reason == "HibernationBlocked"
     assert plan_for(replace(unknown, consumers=ClusterConsumers())).rule == "hibernate"

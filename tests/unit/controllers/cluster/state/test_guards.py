@@ -221,7 +221,7 @@ def test_adopted_data_is_closed_until_its_users_are_applied() -> None:
 
 
 def test_running_members_are_not_recorded_as_hibernated() -> None:
-    base = RETAINED + given.spec(hibernation="Enabled")
+    base = RETAINED + given.spec(hibernation={"enabled": True})
     assert_prevents(given.edit(with_object, "pods", pod("a-0")), lambda state: state.applied.is_hibernated, base)
 
 

@@ -25,7 +25,7 @@ from etcd_operator.controllers.cluster.state.fence import describe_lifting, migr
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, list_names, sentences
 
-_FORCE_HINT = "To hibernate anyway, set spec.hibernation to Forced."
+_FORCE_HINT = "To hibernate anyway, set spec.hibernation.force to true."
 #: The operations that restart members. No member restarts while the cluster has a fence.
 _OPERATIONS_STOPPED_BY_FENCE = (OperationName.CA_ROTATION, OperationName.DOWNGRADE, OperationName.RESTART)
 
@@ -34,7 +34,7 @@ def hibernate(state: ClusterState) -> Plan | None:
     """Record the hibernation. This rule runs after all rules that change members or their records."""
     if not _is_requested(state) or hibernation_blocker(state):
         return None
-    reason = f"Stopping all pods because spec.hibernation is {state.observed.cluster.spec.hibernation}."
+    reason = "Stopping all pods because spec.hibernation.enabled is true."
     return _record(state, Hibernation(phase="Hibernated"), reason)
 
 
@@ -44,10 +44,10 @@ def resume(state: ClusterState) -> Plan | None:
     if record is None:
         return None
     if record.phase == "Hibernated":
-        if observed.cluster.spec.hibernation != "Disabled":
+        if observed.cluster.spec.hibernation.enabled:
             return None
         resuming = Hibernation(phase="Resuming") if state.applied.bootstrapped else None
-        return _record(state, resuming, "Starting the members because spec.hibernation is Disabled.")
+        return _record(state, resuming, "Starting the members because spec.hibernation.enabled is false.")
     if state.membership.confirmed and not state.membership.unhealthy:
         return _record(state, None, "The members have resumed.")
     if lacks_data_for_quorum(state):
@@ -63,7 +63,7 @@ def _record(state: ClusterState, hibernation: Hibernation | None, reason: str) -
 
 
 def _is_requested(state: ClusterState) -> bool:
-    return state.observed.cluster.spec.hibernation != "Disabled" and not state.applied.is_hibernated
+    return state.observed.cluster.spec.hibernation.enabled and not state.applied.is_hibernated
 
 
 def hibernation_blocker(state: ClusterState) -> Problem | None:
@@ -72,7 +72,8 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
         return None
     if risk := _describe_data_risk(state):
         return _blocked(risk)
-    is_forced, consumers = state.observed.cluster.spec.hibernation == "Forced", state.observed.consumers
+    is_forced = state.observed.cluster.spec.hibernation.force
+    consumers = state.observed.consumers
     if not is_forced and consumers is not None and consumers.bindings:
         return _blocked(
             f"The API servers of ApiServerBinding {list_names(consumers.bindings)} use it.",
@@ -126,7 +127,7 @@ def _pending(*messages: str) -> Problem:
 def _describe_data_risk(state: ClusterState) -> str | None:
     """Describe why the members would lose data, or might not start again, if their pods were deleted."""
     if state.applied.in_memory:
-        return "Its data is in memory and would be lost. Set spec.hibernation to Disabled."
+        return "Its data is in memory and would be lost. Set spec.hibernation.enabled to false."
     if state.preflight_problem is not None:
         return f"First resolve the {state.preflight_problem.reason} problem, which the Degraded condition describes."
     for member in state.membership.members:

@@ -194,7 +194,7 @@ def reports_skipped_backup(status: EtcdClusterStatus) -> bool:
 
 def _initial_hibernation(observed: Observation) -> Hibernation | None:
     """Return Hibernated if a cluster without a record or pods is to hibernate, so that its members do not start."""
-    is_requested = observed.cluster.spec.hibernation != "Disabled"
+    is_requested = observed.cluster.spec.hibernation.enabled
     return Hibernation(phase="Hibernated") if is_requested and not observed.objects.pods else None
 
 

@@ -73,9 +73,9 @@ def outcome(observed: Observation) -> str:
         (1700, 1490, {}, "NearQuota"),
         (1700, 1500, {}, None),
         (1600, 1300, {}, None),
-        (1900, 500, {"defragmentation": {"automatic": False}}, None),
+        (1900, 500, {"defragmentation": {"enabled": False}}, None),
         (1900, 500, {"members": 1}, None),
-        (1900, 500, {"members": 1, "defragmentation": {"automatic": True}}, "NearQuota"),
+        (1900, 500, {"members": 1, "defragmentation": {"enabled": True}}, "NearQuota"),
         (1000, 500, {"defragmentation": CLOSED_WINDOW}, None),
         (1700, 500, {"defragmentation": CLOSED_WINDOW}, None),
         (1900, 500, {"defragmentation": CLOSED_WINDOW}, "NearQuota"),
@@ -119,7 +119,7 @@ def test_pause_between_runs(size: int, phase: str, duration_seconds: int, pause_
 
 
 def test_request_ignores_the_settings() -> None:
-    observed = cluster(10, 10, defragmentation={"automatic": False, **CLOSED_WINDOW})
+    observed = cluster(10, 10, defragmentation={"enabled": False, **CLOSED_WINDOW})
     assert started_by(with_request(observed)) == "Request"
 
 
@@ -156,7 +156,7 @@ def test_request_waits_until_it_is_safe(observed: Observation, cause: str) -> No
 
 
 def test_alarm_overrides_the_settings_and_a_backup() -> None:
-    observed = cluster(2048, version="3.5.22", defragmentation={"automatic": False, **CLOSED_WINDOW})
+    observed = cluster(2048, version="3.5.22", defragmentation={"enabled": False, **CLOSED_WINDOW})
     observed = with_reports(replace(observed, is_backup_running=True), errors=("memberID:17 alarm:NOSPACE ",))
     assert started_by(observed) == "NoSpaceAlarm"
 
@@ -214,5 +214,5 @@ def test_cluster_stays_ready_briefly_while_the_last_pod_becomes_ready() -> None:
 def test_run_is_canceled_when_its_reason_ends() -> None:
     automatic = with_reported_status(cluster())
     assert "window is closed" in outcome(with_spec(automatic, defragmentation=CLOSED_WINDOW))
-    assert "is disabled" in outcome(with_spec(automatic, defragmentation={"automatic": False}))
+    assert "is disabled" in outcome(with_spec(automatic, defragmentation={"enabled": False}))
     assert outcome(with_request(with_reported_status(with_request(cluster())), None)).startswith("Canceled")
