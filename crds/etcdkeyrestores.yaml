@@ -77,9 +77,9 @@ spec:
                 - fieldPath: .keys
                   message: may have only a prefix if mode is Replace
                   rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
-                - fieldPath: .timeout
+                - fieldPath: .expiresAfter
                   message: 'is immutable: delete this EtcdKeyRestore and create another'
-                  rule: has(self.timeout) == has(oldSelf.timeout)
+                  rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
               properties:
                 clusterRef:
                   description: EtcdCluster to write to. It keeps running. Immutable.
@@ -596,7 +596,7 @@ spec:
                     one does not run.
                   type: string
                   maxLength: 64
-                timeout:
+                expiresAfter:
                   description: |-
                     Time from the creation of this object within which the writing must start. Immutable.
 

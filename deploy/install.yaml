@@ -7146,6 +7146,19 @@ spec:
                 required:
                 - identityRef
                 type: object
+              expiresAfter:
+                description: 'Time from the creation of this object within which the writing must start. Immutable.
+
+
+                  The default is 30 minutes, plus 2 minutes for each 240 MiB of the selected backup.'
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration between 1m and 24h, such as 1h
+                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m') && duration(self)
+                    <= duration('24h')
+                - message: 'is immutable: delete this EtcdKeyRestore and create another'
+                  rule: self == oldSelf
               from:
                 description: 'Data to read. It must be from this cluster, or from one that the cluster was restored
                   from. Immutable.
@@ -7639,19 +7652,6 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: self == oldSelf
-              timeout:
-                description: 'Time from the creation of this object within which the writing must start. Immutable.
-
-
-                  The default is 30 minutes, plus 2 minutes for each 240 MiB of the selected backup.'
-                maxLength: 32
-                type: string
-                x-kubernetes-validations:
-                - message: must be a duration between 1m and 24h, such as 1h
-                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m') && duration(self)
-                    <= duration('24h')
-                - message: 'is immutable: delete this EtcdKeyRestore and create another'
-                  rule: self == oldSelf
             required:
             - clusterRef
             - from
@@ -7664,9 +7664,9 @@ spec:
             - fieldPath: .keys
               message: may have only a prefix if mode is Replace
               rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
-            - fieldPath: .timeout
+            - fieldPath: .expiresAfter
               message: 'is immutable: delete this EtcdKeyRestore and create another'
-              rule: has(self.timeout) == has(oldSelf.timeout)
+              rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
           status:
             description: Observed state of the key restore.
             properties:
@@ -9045,6 +9045,22 @@ spec:
                 required:
                 - identityRef
                 type: object
+              expiresAfter:
+                description: 'How long the request is valid, from the creation of this object or from setting rollback.
+                  Immutable.
+
+
+                  If the members have not switched to the requested data by then, the request fails and changes
+                  no data. The time includes the safety snapshot and the download. The default is 30 minutes, plus
+                  2 minutes for each 240 MiB in status.size. It does not apply to the restore of an EtcdMigration.'
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration between 30s and 24h, such as 1h
+                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') && duration(self)
+                    <= duration('24h')
+                - message: 'is immutable: delete this EtcdRestore and create another'
+                  rule: self == oldSelf
               from:
                 description: Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is
                   the latest. Immutable.
@@ -9473,30 +9489,14 @@ spec:
                   same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else
                   for the keys in spec.decryption. If none of these exist, it is not encrypted.'
                 type: boolean
-              timeout:
-                description: 'How long the request is valid, from the creation of this object or from setting rollback.
-                  Immutable.
-
-
-                  If the members have not switched to the requested data by then, the request fails and changes
-                  no data. The time includes the safety snapshot and the download. The default is 30 minutes, plus
-                  2 minutes for each 240 MiB in status.size. It does not apply to the restore of an EtcdMigration.'
-                maxLength: 32
-                type: string
-                x-kubernetes-validations:
-                - message: must be a duration between 30s and 24h, such as 1h
-                  rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('30s') && duration(self)
-                    <= duration('24h')
-                - message: 'is immutable: delete this EtcdRestore and create another'
-                  rule: self == oldSelf
             required:
             - clusterRef
             - from
             type: object
             x-kubernetes-validations:
-            - fieldPath: .timeout
+            - fieldPath: .expiresAfter
               message: 'is immutable: delete this EtcdRestore and create another'
-              rule: has(self.timeout) == has(oldSelf.timeout)
+              rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
           status:
             description: Observed state of the restore.
             properties:
@@ -9573,7 +9573,7 @@ spec:
                 x-kubernetes-list-type: map
               expiresAt:
                 description: Time when the restore or rollback fails, unless the members have switched to its data.
-                  See spec.timeout.
+                  See spec.expiresAfter.
                 format: date-time
                 maxLength: 64
                 type: string
@@ -9597,7 +9597,7 @@ spec:
                   to the restored data. RollingBack: they are returning to the previous data. Completed, Failed,
                   RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished,
                   and the restore did not run again. Canceled: spec.rollback was set before the restore started.
-                  It starts if you unset that field within spec.timeout.'
+                  It starts if you unset that field within spec.expiresAfter.'
                 enum:
                 - Pending
                 - Snapshotting

@@ -55,8 +55,14 @@ Latest = Annotated[bool, Option("--latest", help="Read the newest data in the st
 IdentitySecret = Annotated[
     str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
 ]
+ExpiresAfter = Annotated[
+    str | None,
+    Option(metavar="DURATION", help="How long the request is valid. Default: 30 minutes, plus about 9 for each GiB."),
+]
 
 DEFAULT_TIMEOUT = "30m"
+#: The highest spec.expiresAfter, so that the wait does not end while the request is valid.
+RESTORE_TIMEOUT = "24h"
 
 
 def _seconds(duration: str) -> float:
@@ -306,9 +312,10 @@ def restore(
     ] = None,
     safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore.")] = True,
     identity_secret: IdentitySecret = None,
+    expires_after: ExpiresAfter = None,
     yes: Yes = False,
     wait: Wait = True,
-    timeout: Timeout = DEFAULT_TIMEOUT,
+    timeout: Timeout = RESTORE_TIMEOUT,
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
@@ -324,8 +331,7 @@ def restore(
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
 
-    The restore expires unless the members switch to the backup in time: 30 minutes, plus about 9 for each GiB.
-    A --timeout above 30 minutes replaces that time.
+    The restore expires unless the members switch to the backup within --expires-after.
     """
     from etcd_operator.api.units import Quantity
     from kubectl_etcd.commands.restore import restore_data, roll_back
@@ -335,6 +341,8 @@ def restore(
         raise BadParameter("Specify exactly one of --from, --at, --latest, --from-file and --rollback.")
     if (schedule or store) and (file or rollback):
         raise BadParameter("--schedule and --store require --from, --at or --latest.")
+    if rollback and (expires_after or identity_secret or not safety_snapshot):
+        raise BadParameter("--expires-after, --identity-secret and --no-safety-snapshot do not apply to --rollback.")
     data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
@@ -358,13 +366,22 @@ def restore(
             sha256=sha256,
             allow_missing_checksum=allow_missing_checksum,
             restore_name=restore_name,
+            expires_after=expires_after,
             safety_snapshot=safety_snapshot,
             identity_secret=identity_secret,
             storage_class=storage_class,
             storage_size=claim_size,
         )
     else:
-        restore_data(ctx.obj, name, options, data=data, restore_name=restore_name, safety_snapshot=safety_snapshot)
+        restore_data(
+            ctx.obj,
+            name,
+            options,
+            data=data,
+            restore_name=restore_name,
+            expires_after=expires_after,
+            safety_snapshot=safety_snapshot,
+        )
 
 
 @command
@@ -397,9 +414,10 @@ def undelete(
     ] = False,
     restore_name: Annotated[str | None, Option("--name", help="Name of the EtcdKeyRestore.")] = None,
     identity_secret: IdentitySecret = None,
+    expires_after: ExpiresAfter = None,
     yes: Yes = False,
     wait: Wait = True,
-    timeout: Timeout = DEFAULT_TIMEOUT,
+    timeout: Timeout = RESTORE_TIMEOUT,
     dry_run: Annotated[bool, Option("--dry-run", help="End after the preview.")] = False,
     output: Format = None,
 ) -> None:
@@ -438,6 +456,7 @@ def undelete(
         mode="Replace" if replace else "Missing",
         data=_data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret),
         restore_name=restore_name,
+        expires_after=expires_after,
     )
 
 

@@ -22,7 +22,7 @@ from etcd_operator.api.cluster.access import NamespaceName
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
-from etcd_operator.api.restore import MAX_RESTORE_TIMEOUT, RESTORE_NAME_RULE, EtcdRestore, RestoreSource
+from etcd_operator.api.restore import MAX_RESTORE_LIFETIME, RESTORE_NAME_RULE, EtcdRestore, RestoreSource
 from etcd_operator.api.source import Source
 from etcd_operator.api.units import Duration
 
@@ -89,7 +89,7 @@ class EtcdKeyRestoreSpec(ApiModel):
             "may have only a prefix if mode is Replace",
             field_path=".keys",
         ),
-        Rule("has(self.timeout) == has(oldSelf.timeout)", _IMMUTABLE.message, field_path=".timeout"),
+        Rule("has(self.expiresAfter) == has(oldSelf.expiresAfter)", _IMMUTABLE.message, field_path=".expiresAfter"),
     )
 
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
@@ -111,7 +111,9 @@ class EtcdKeyRestoreSpec(ApiModel):
     """
     confirm: Annotated[str, Field(max_length=64)] | None = None
     """Set to status.preview.id to write the keys. The ID belongs to this object, so a recreated one does not run."""
-    timeout: Annotated[Duration, duration_between("1m", str(MAX_RESTORE_TIMEOUT), "1h"), _IMMUTABLE] | None = None
+    expires_after: Annotated[Duration, duration_between("1m", str(MAX_RESTORE_LIFETIME), "1h"), _IMMUTABLE] | None = (
+        None
+    )
     """Time from the creation of this object within which the writing must start. Immutable.
 
     The default is 30 minutes, plus 2 minutes for each 240 MiB of the selected backup.

@@ -35,7 +35,7 @@ SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
 
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
-DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT = Duration("30m"), Duration("24h")
+DEFAULT_RESTORE_LIFETIME, MAX_RESTORE_LIFETIME = Duration("30m"), Duration("24h")
 
 RESTORE_NAME_RULE = Rule(
     f"size(self.metadata.name) <= {MAX_RESTORE_NAME_LENGTH}",
@@ -47,7 +47,7 @@ class EtcdRestoreSpec(ApiModel):
     """Desired state of the restore."""
 
     rules: ClassVar[tuple[Rule, ...]] = (
-        Rule("has(self.timeout) == has(oldSelf.timeout)", _IMMUTABLE.message, field_path=".timeout"),
+        Rule("has(self.expiresAfter) == has(oldSelf.expiresAfter)", _IMMUTABLE.message, field_path=".expiresAfter"),
     )
 
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
@@ -69,7 +69,9 @@ class EtcdRestoreSpec(ApiModel):
     """
     rollback: bool = False
     """Set to true to return to the data that the cluster had before this restore."""
-    timeout: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_TIMEOUT), "1h"), _IMMUTABLE] | None = None
+    expires_after: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_LIFETIME), "1h"), _IMMUTABLE] | None = (
+        None
+    )
     """How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
     If the members have not switched to the requested data by then, the request fails and changes no data. The time
@@ -124,7 +126,7 @@ class EtcdRestoreStatus(ResourceStatus):
     written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack:
     they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object
     was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set
-    before the restore started. It starts if you unset that field within spec.timeout.
+    before the restore started. It starts if you unset that field within spec.expiresAfter.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
@@ -138,7 +140,7 @@ class EtcdRestoreStatus(ResourceStatus):
     for_migration: bool | None = None
     """Whether an EtcdMigration created this restore. The value is recorded with the first status, and never changes."""
     expires_at: Time | None = None
-    """Time when the restore or rollback fails, unless the members have switched to its data. See spec.timeout."""
+    """Time when the restore or rollback fails, unless the members have switched to its data. See spec.expiresAfter."""
     backup: ShortText | None = None
     """Name of the backup."""
     source: RestoreSource | None = None

@@ -12,7 +12,7 @@ from kubectl_etcd.commands.sources import choose_source
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
-from kubectl_etcd.model.backups import restore_timeout
+from kubectl_etcd.model.backups import expiry_fields
 from kubectl_etcd.model.sources import bootstrap_patch, waits_for_other_data
 
 
@@ -23,6 +23,7 @@ def restore_data(
     *,
     data: DataOptions,
     restore_name: str | None,
+    expires_after: str | None,
     safety_snapshot: bool,
 ) -> None:
     cluster = get_restorable_cluster(kubectl, name)
@@ -38,7 +39,7 @@ def restore_data(
         )
     effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, effects, options)
-    spec = {**choice.spec, "safetySnapshot": safety_snapshot, **restore_timeout(options.timeout_seconds)}
+    spec = {**choice.spec, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
     result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 

@@ -16,7 +16,7 @@ from kubectl_etcd.commands.sources import choose_source
 from kubectl_etcd.commands.temporary import delete_temporary
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
-from kubectl_etcd.model.backups import restore_timeout
+from kubectl_etcd.model.backups import expiry_fields
 from kubectl_etcd.model.key_restores import (
     key_restore_consequences,
     key_restore_progress,
@@ -34,12 +34,13 @@ def undelete_keys(
     mode: KeyRestoreMode,
     data: DataOptions,
     restore_name: str | None,
+    expires_after: str | None,
 ) -> None:
     """Preview the restore of `keys`, which is the value of spec.keys, and run it if the user agrees."""
     cluster = changes.get_active_cluster(kubectl, name)
     # The EtcdKeyRestore has a preview of its own, which shows the point.
     spec = choose_source(kubectl, cluster, data, preview=False).spec
-    spec |= {"keys": keys, "mode": mode, **restore_timeout(options.timeout_seconds)}
+    spec |= {"keys": keys, "mode": mode, **expiry_fields(expires_after)}
     created = changes.create(kubectl, request_manifest("EtcdKeyRestore", restore_name, name, spec), dry_run=False)
     with ExitStack() as cleanup:
         cleanup.callback(delete_temporary, kubectl, "EtcdKeyRestore", created["metadata"]["name"])

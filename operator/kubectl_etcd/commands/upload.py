@@ -28,7 +28,7 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import check_snapshot
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions
-from kubectl_etcd.model.backups import generated_name, restore_timeout
+from kubectl_etcd.model.backups import expiry_fields, generated_name
 from kubectl_etcd.model.uploads import (
     UPLOAD_CONTAINER,
     Upload,
@@ -55,6 +55,7 @@ def restore_file(
     sha256: str | None,
     allow_missing_checksum: bool,
     restore_name: str | None,
+    expires_after: str | None,
     safety_snapshot: bool,
     identity_secret: str | None,
     storage_class: str | None,
@@ -71,7 +72,7 @@ def restore_file(
     restore_name = restore_name or generated_name(name, datetime.now(UTC))
     upload = Upload(name=f"{restore_name}-upload-{secrets.token_hex(3)}", cluster_name=name, size=size, sha256=digest)
     source = restore_source(upload, allow_missing_checksum=allow_missing_checksum)
-    spec: Manifest = {"from": source, "safetySnapshot": safety_snapshot, **restore_timeout(options.timeout_seconds)}
+    spec: Manifest = {"from": source, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
     if identity_secret:
         spec["decryption"] = {"identityRef": {"name": identity_secret}}
     manifest = request_manifest("EtcdRestore", restore_name, name, spec)

@@ -7,12 +7,7 @@ from rich.table import Table
 
 from etcd_operator.api.backup import EtcdBackup, Verification
 from etcd_operator.api.encryption import Encryption
-from etcd_operator.api.restore import (
-    DEFAULT_RESTORE_TIMEOUT,
-    MAX_RESTORE_NAME_LENGTH,
-    MAX_RESTORE_TIMEOUT,
-    SAFETY_SNAPSHOT_LABEL,
-)
+from etcd_operator.api.restore import MAX_RESTORE_NAME_LENGTH, SAFETY_SNAPSHOT_LABEL
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.restorable import contents_of
@@ -147,8 +142,6 @@ def _note(backup: EtcdBackup) -> str | None:
     return backup.status.warning or ("SafetySnapshot" if SAFETY_SNAPSHOT_LABEL in backup.metadata.labels else None)
 
 
-def restore_timeout(wait_seconds: float) -> Manifest:
-    """Return the spec fields that keep an EtcdRestore valid for as long as the user is prepared to wait for it."""
-    if wait_seconds <= DEFAULT_RESTORE_TIMEOUT.total_seconds():
-        return {}
-    return {"timeout": f"{min(wait_seconds, MAX_RESTORE_TIMEOUT.total_seconds()):.0f}s"}
+def expiry_fields(expires_after: str | None) -> Manifest:
+    """Return the spec fields for --expires-after. Without them, the operator derives the time from the data's size."""
+    return {"expiresAfter": expires_after} if expires_after else {}

@@ -74,7 +74,7 @@ CRON_MESSAGE = "must be a cron expression of five fields"
             for interval in ("500ms", "6m", "1d")
         ),
         (schedule("a" * 43), "<nil>", "metadata.name must have at most 42 characters"),
-        (restore(timeout="25h"), "spec.timeout", "must be a duration between 30s and 24h"),
+        (restore(expiresAfter="25h"), "spec.expiresAfter", "must be a duration between 30s and 24h"),
         (
             schedule(store={"s3": {"bucket": "etcd", "endpoint": "http://s3", "caRef": {"name": "ca"}}}),
             "spec.store.s3.caRef",
@@ -189,7 +189,7 @@ def test_schedule_defaults_retain_all_backups(kubectl: Kubectl) -> None:
     ("before", "after", "field", "message"),
     [
         (schedule(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "backups of the previous cluster"),
-        (restore(), {"timeout": "1h"}, "spec.timeout", "is immutable"),
+        (restore(), {"expiresAfter": "1h"}, "spec.expiresAfter", "is immutable"),
         (restore(), {"clusterRef": {"name": "b"}}, "spec.clusterRef", "delete this EtcdRestore and create another"),
         (restore(), {"from": {"name": "b"}}, "spec.from", "delete this EtcdRestore and create another"),
     ],

@@ -174,7 +174,7 @@ def test_key_restore(world: Simulation, health: Health) -> None:
     world.settle()
     assert health(kind, "a-keys") == HEALTHY
 
-    world.user.restore_keys("a-expired", source, timeout="1m")
+    world.user.restore_keys("a-expired", source, expiresAfter="1m")
     world.run_until(lambda: world.phase(kind, "a-expired") == "Failed")
     assert health(kind, "a-expired") == FAILED
 

@@ -53,6 +53,7 @@ def test_completion(line: str, expected: list[str]) -> None:
         "--latest --at=7",
         "--latest --schedule=s --store=f",
         "--rollback --schedule=s",
+        "--rollback --expires-after=2h",
     ],
 )
 def test_contradictory_source_is_a_usage_error(flags: str) -> None:

@@ -14,7 +14,6 @@ from kubectl_etcd.commands.maintenance import resume_cluster
 from kubectl_etcd.commands.restore import restore_data, roll_back
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
-from kubectl_etcd.model.backups import restore_timeout
 from support import restores
 from support.plugin import cluster, lost_quorum_status, pod
 
@@ -53,12 +52,9 @@ def test_resume_reports_whether_it_changed_the_cluster(
 def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "get", lambda *_: cluster({"storage": {"medium": "Memory"}}))
     with pytest.raises(CommandError, match=r"bootstrap\.from"):
-        restore_data(KUBECTL, "a", INTERACTIVE, data=DataOptions(), restore_name=None, safety_snapshot=True)
-
-
-@pytest.mark.parametrize(("seconds", "timeout"), [(60, None), (1800, None), (7200, "7200s"), (10**6, "86400s")])
-def test_restore_is_valid_for_as_long_as_the_command_waits(seconds: float, timeout: str | None) -> None:
-    assert restore_timeout(seconds).get("timeout") == timeout
+        restore_data(
+            KUBECTL, "a", INTERACTIVE, data=DataOptions(), restore_name=None, expires_after=None, safety_snapshot=True
+        )
 
 
 def test_expired_rollback_is_removed_before_it_is_requested_again(monkeypatch: pytest.MonkeyPatch) -> None:

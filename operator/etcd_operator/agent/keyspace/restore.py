@@ -186,7 +186,7 @@ class KeyRestore:
             )
         transactions = await self._prepare(comparison, changes)
         if self._pending(comparison, changes) and datetime.now(UTC) > confirmed.expires_at:
-            raise RefusedError("The restore expired before its pod could write (spec.timeout).")
+            raise RefusedError("The restore expired before its pod could write (spec.expiresAfter).")
         self._progress.begin("Writing", len(changes.writes))
         if not self._task.replaces:
             return await self._create(comparison, changes)

@@ -14,7 +14,7 @@ from etcd_operator.controllers.keyrestore.resources import expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restorable import timeout_of
+from etcd_operator.core.backup.restorable import lifetime_of
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -149,9 +149,9 @@ def _check_expiry(observed: Observation) -> KeyRestorePlan | None:
     if observed.at < expiry_of(observed.restore) or is_running:
         return None
     previous = observed.restore.status.message
-    timeout = timeout_of(observed.restore.spec.timeout, observed.restore.status.source)
+    lifetime = lifetime_of(observed.restore.spec.expires_after, observed.restore.status.source)
     cause = sentences(
-        f"The restore expired after {timeout} (spec.timeout).",
+        f"The restore expired after {lifetime} (spec.expiresAfter).",
         f"Its last status was: {previous}" if previous and current_phase(observed) != "AwaitingConfirmation" else None,
     )
     return _fail(observed, RestoreReason.EXPIRED, cause)

@@ -10,7 +10,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.lineage import cluster_lineage
-from etcd_operator.core.backup.restorable import timeout_of
+from etcd_operator.core.backup.restorable import lifetime_of
 from etcd_operator.core.backup.store_access import (
     ETCD_CLIENT_PATH,
     StoreAccess,
@@ -75,7 +75,10 @@ class KeyRestorePod(StoreTask):
 def expiry_of(restore: EtcdKeyRestore) -> datetime:
     """Return the time after which the writing must not start."""
     assert restore.metadata.creation_timestamp is not None
-    return restore.metadata.creation_timestamp + timeout_of(restore.spec.timeout, restore.status.source).as_timedelta()
+    return (
+        restore.metadata.creation_timestamp
+        + lifetime_of(restore.spec.expires_after, restore.status.source).as_timedelta()
+    )
 
 
 def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSource, url: str) -> StoreRun:
@@ -108,7 +111,7 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         backup=source.location.stored_name,
         settings=helper_settings(cluster.spec),
         network=cluster.spec.network,
-        deadline_seconds=int(timeout_of(spec.timeout, source).total_seconds()),
+        deadline_seconds=int(lifetime_of(spec.expires_after, source).total_seconds()),
         stages=(*download, *_PREVIEW_STAGES, *([_WRITE_STAGE] if confirmed else [])),
         revision=source.location.revision,
         cluster=cluster.metadata.name,

@@ -14,7 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
 from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.encryption import IdentitySecret
-from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, timeout_of
+from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, lifetime_of
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.conditions import find_condition
@@ -117,9 +117,9 @@ class Observation:
         return self.requested_cluster_id is None and not self.restore.is_for_migration
 
     @property
-    def timeout(self) -> Duration:
+    def lifetime(self) -> Duration:
         """How long the request is valid. Only a recorded source counts, so a late selection cannot revive it."""
-        return timeout_of(self.restore.spec.timeout, self.restore.status.source)
+        return lifetime_of(self.restore.spec.expires_after, self.restore.status.source)
 
     @property
     def expires_at(self) -> datetime | None:
@@ -127,11 +127,11 @@ class Observation:
         spec, metadata = self.restore.spec, self.restore.metadata
         if self.restore.is_for_migration:
             return None
-        timeout = self.timeout.as_timedelta()
+        lifetime = self.lifetime.as_timedelta()
         if not spec.rollback:
-            return (metadata.creation_timestamp or self.at) + timeout
+            return (metadata.creation_timestamp or self.at) + lifetime
         requested_at = field_set_at(metadata, "spec", "rollback", now=self.at)
-        return self.restore.status.expires_at or requested_at + timeout
+        return self.restore.status.expires_at or requested_at + lifetime
 
     @property
     def seconds_until_expiry(self) -> float | None:

@@ -10,7 +10,7 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS
 from etcd_operator.api.encryption import Decryption
-from etcd_operator.api.restore import DEFAULT_RESTORE_TIMEOUT, MAX_RESTORE_TIMEOUT, RestoreSource
+from etcd_operator.api.restore import DEFAULT_RESTORE_LIFETIME, MAX_RESTORE_LIFETIME, RestoreSource
 from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
@@ -182,8 +182,8 @@ def _recommended_version(version: str) -> str:
     return recommended
 
 
-def timeout_of(requested: Duration | None, source: RestoreSource | None) -> Duration:
-    """Return `spec.timeout` of a restore, or its default for the selected data.
+def lifetime_of(requested: Duration | None, source: RestoreSource | None) -> Duration:
+    """Return `spec.expiresAfter` of a restore, or its default for the selected data.
 
     The data is transferred twice: for the safety snapshot or the preview, and for the restore itself. A restore selects
     its data once, so its progress never extends the time.
@@ -191,5 +191,5 @@ def timeout_of(requested: Duration | None, source: RestoreSource | None) -> Dura
     if requested is not None:
         return requested
     size_bytes = max(source.snapshot_bytes or 0, 0) if source else 0
-    duration = DEFAULT_RESTORE_TIMEOUT.as_timedelta() + 2 * time_for_data(size_bytes)
-    return Duration(f"{min(duration, MAX_RESTORE_TIMEOUT.as_timedelta()) // timedelta(minutes=1)}m")
+    duration = DEFAULT_RESTORE_LIFETIME.as_timedelta() + 2 * time_for_data(size_bytes)
+    return Duration(f"{min(duration, MAX_RESTORE_LIFETIME.as_timedelta()) // timedelta(minutes=1)}m")

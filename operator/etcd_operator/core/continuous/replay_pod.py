@@ -6,7 +6,7 @@ from pydantic import TypeAdapter
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.resource import CustomResource
-from etcd_operator.api.restore import MAX_RESTORE_TIMEOUT
+from etcd_operator.api.restore import MAX_RESTORE_LIFETIME
 from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.backup.scratch_etcd import (
     SCRATCH_FOLDER,
@@ -58,7 +58,7 @@ class ReplayTestPod(StoreTask):
     cluster: EtcdClusterSpec
     identity: str | None
     arguments: tuple[str, ...] = ("replay-compare", SCRATCH_FOLDER)
-    deadline_seconds: int = int(MAX_RESTORE_TIMEOUT.total_seconds())
+    deadline_seconds: int = int(MAX_RESTORE_LIFETIME.total_seconds())
     stages: tuple[Stage, ...] = (
         *replay_stages("fetch"),
         SCRATCH_RESTORE_STAGE,

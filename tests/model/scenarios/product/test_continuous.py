@@ -262,7 +262,7 @@ def test_wipe_keeps_the_segments_from_before_it(world: Simulation) -> None:
 def test_nothing_expires_while_a_replay_waits_for_its_key(world: Simulation) -> None:
     record(world, keep_last=1, encrypted=True)
     target, expected = pass_a_moment(world)
-    spec = {"clusterRef": {"name": "a"}, "from": {**FROM_SCHEDULE, **target}, "timeout": "24h"}
+    spec = {"clusterRef": {"name": "a"}, "from": {**FROM_SCHEDULE, **target}, "expiresAfter": "24h"}
     world.user.create(*RESTORE, spec)
     world.wait_for_scheduled_backups(2)
     assert "no private key was provided" in world.status(*RESTORE)["message"]
@@ -381,7 +381,7 @@ def test_replay_that_hangs_changes_nothing_and_releases_the_backups(world: Simul
     target, _ = pass_a_moment(world)
     expected = keys(world)
     world.jobs.hang = True
-    world.user.restore("a-back", {**FROM_SCHEDULE, **target}, timeout="10m")
+    world.user.restore("a-back", {**FROM_SCHEDULE, **target}, expiresAfter="10m")
     world.run(3)
     assert "Any write ends that wait" in world.status(*RESTORE)["message"]
     if end == "deletion":

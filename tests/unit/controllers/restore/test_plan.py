@@ -64,12 +64,14 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
 
 
 @pytest.mark.parametrize(
-    ("gib", "timeout", "minutes"), [(0, None, 30), (6, None, 80), (6, "5m", 5), (10**6, None, 1440)]
+    ("gib", "lifetime", "minutes"), [(0, None, 30), (6, None, 80), (6, "5m", 5), (10**6, None, 1440)]
 )
-def test_default_expiry_grows_with_the_selected_backup(gib: int, timeout: str | None, minutes: int) -> None:
+def test_default_expiry_grows_with_the_selected_backup(gib: int, lifetime: str | None, minutes: int) -> None:
     source = SOURCE.model_copy(update={"snapshot_bytes": gib * 2**30})
     status = {"source": source.model_dump(by_alias=True, mode="json"), "phase": "Pending"}
-    observed = restore_observation(cluster(), source=source, snapshot=GOOD_SNAPSHOT, status=status, timeout=timeout)
+    observed = restore_observation(
+        cluster(), source=source, snapshot=GOOD_SNAPSHOT, status=status, expiresAfter=lifetime
+    )
     assert requested(observed).expires_at == NOW + timedelta(minutes=minutes)
 
 

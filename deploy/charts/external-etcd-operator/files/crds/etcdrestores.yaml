@@ -74,9 +74,9 @@ spec:
                 - clusterRef
                 - from
               x-kubernetes-validations:
-                - fieldPath: .timeout
+                - fieldPath: .expiresAfter
                   message: 'is immutable: delete this EtcdRestore and create another'
-                  rule: has(self.timeout) == has(oldSelf.timeout)
+                  rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
               properties:
                 clusterRef:
                   description: |-
@@ -531,7 +531,7 @@ spec:
                   description: Set to true to return to the data that the cluster had before this restore.
                   type: boolean
                   default: false
-                timeout:
+                expiresAfter:
                   description: |-
                     How long the request is valid, from the creation of this object or from setting rollback. Immutable.
 
@@ -555,7 +555,7 @@ spec:
                   description: |-
                     Phase of the restore.
 
-                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. It starts if you unset that field within spec.timeout.
+                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. It starts if you unset that field within spec.expiresAfter.
                   type: string
                   enum:
                     - Pending
@@ -590,7 +590,7 @@ spec:
                   type: boolean
                 expiresAt:
                   description: Time when the restore or rollback fails, unless the members have switched to its
-                    data. See spec.timeout.
+                    data. See spec.expiresAfter.
                   type: string
                   format: date-time
                   maxLength: 64

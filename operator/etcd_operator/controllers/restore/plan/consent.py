@@ -20,7 +20,7 @@ def check_expiry(observed: Observation) -> Problem | None:
         return None
     previous = observed.restore.status.message
     message = sentences(
-        f"The restore expired after {observed.timeout} (spec.timeout) and changed no data.",
+        f"The restore expired after {observed.lifetime} (spec.expiresAfter) and changed no data.",
         _RETRY_HINT,
         f"Its last status was: {previous}" if previous else None,
     )

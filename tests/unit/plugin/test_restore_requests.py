@@ -1,0 +1,52 @@
+"""The objects that `restore` and `undelete` create for their flags."""
+
+from typing import Any
+
+import pytest
+from typer.testing import CliRunner
+
+from etcd_operator.api.base import LocalObjectReference
+from etcd_operator.api.restore import MAX_RESTORE_LIFETIME
+from etcd_operator.api.source import Source
+from etcd_operator.core.kube.names import Manifest
+from kubectl_etcd.app import RESTORE_TIMEOUT, app
+from kubectl_etcd.cluster import objects
+from kubectl_etcd.commands import changes, restore, undelete
+from kubectl_etcd.commands.sources import Choice
+from kubectl_etcd.model.arguments import parse_timeout
+from support.plugin import backup, cluster
+
+CHOICE = Choice(source=Source(backup_ref=LocalObjectReference(name="b")), decryption=None, data=backup("b"))
+
+
+class CreatedError(Exception):
+    """Ends a command at its first write."""
+
+
+@pytest.fixture(autouse=True)
+def surroundings(monkeypatch: pytest.MonkeyPatch) -> None:
+    def create(_: object, manifest: Manifest, **__: Any) -> None:
+        raise CreatedError(manifest)
+
+    monkeypatch.setattr(objects, "get", lambda *_: cluster())
+    monkeypatch.setattr(objects, "list_for", lambda *_: [])
+    monkeypatch.setattr(changes, "confirm", lambda *_: None)
+    monkeypatch.setattr(changes, "create", create)
+    for module in (restore, undelete):
+        monkeypatch.setattr(module, "choose_source", lambda *_, **__: CHOICE)
+
+
+def request_of(line: str) -> Manifest:
+    with pytest.raises(CreatedError) as created:
+        CliRunner().invoke(app, line.split(), catch_exceptions=False)
+    return dict(created.value.args[0])
+
+
+@pytest.mark.parametrize("line", ["restore a --from=b", "undelete a namespace/shop"])
+def test_only_expires_after_sets_the_expiry(line: str) -> None:
+    assert request_of(f"{line} --timeout=2h")["spec"] == request_of(f"{line} --timeout=1s")["spec"]
+    assert request_of(f"{line} --expires-after=2h")["spec"]["expiresAfter"] == "2h"
+
+
+def test_default_wait_outlasts_every_request() -> None:
+    assert parse_timeout(RESTORE_TIMEOUT) >= MAX_RESTORE_LIFETIME.total_seconds()
