@@ -306,9 +306,12 @@ def restore(
         str | None,
         Option(metavar="SIZE", help="Size of the claim for --from-file. Default: enough for the file and the quota."),
     ] = None,
+    prefix: Annotated[
+        str | None, Option(metavar="KEY", help="Replace only the keys at and below this path, such as a tenant's.")
+    ] = None,
     rollback: Annotated[bool, Option("--rollback", help="Return to the data from before the last restore.")] = False,
     restore_name: Annotated[
-        str | None, Option("--name", help="Name of the EtcdRestore to create or to roll back.")
+        str | None, Option("--name", help="Name of the object to create, or of the EtcdRestore to roll back.")
     ] = None,
     safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore.")] = True,
     identity_secret: IdentitySecret = None,
@@ -332,15 +335,23 @@ def restore(
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
 
     The restore expires unless the members switch to the backup within --expires-after.
+
+    With --prefix, the command creates an EtcdKeyRestore instead. etcd keeps running, and other keys do not change. Stop
+    the clients of the prefix first. A safety snapshot is always taken, and --dry-run ends after the preview.
     """
     from etcd_operator.api.units import Quantity
+    from kubectl_etcd.commands.key_restore import restore_keys
     from kubectl_etcd.commands.restore import restore_data, roll_back
     from kubectl_etcd.commands.upload import restore_file
 
     if sum(map(bool, (backup or at, latest, file, rollback))) != 1:
         raise BadParameter("Specify exactly one of --from, --at, --latest, --from-file and --rollback.")
-    if (schedule or store) and (file or rollback):
-        raise BadParameter("--schedule and --store require --from, --at or --latest.")
+    if (schedule or store or prefix) and (file or rollback):
+        raise BadParameter("--schedule, --store and --prefix require --from, --at or --latest.")
+    if prefix == "":  # An unset shell variable must not widen the restore to all keys.
+        raise BadParameter("--prefix is empty. To restore all keys, omit it.")
+    if prefix and not safety_snapshot:
+        raise BadParameter("--prefix always takes a safety snapshot. Omit --no-safety-snapshot.")
     if rollback and (expires_after or identity_secret or not safety_snapshot):
         raise BadParameter("--expires-after, --identity-secret and --no-safety-snapshot do not apply to --rollback.")
     data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
@@ -357,6 +368,17 @@ def restore(
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(ctx.obj, name, options, restore_name=restore_name)
+    elif prefix:
+        restore_keys(
+            ctx.obj,
+            name,
+            options,
+            keys={"prefix": prefix},
+            mode="Replace",
+            data=data,
+            restore_name=restore_name,
+            expires_after=expires_after,
+        )
     elif file:
         restore_file(
             ctx.obj,
@@ -409,9 +431,6 @@ def undelete(
     latest: Latest = False,
     schedule: Schedule = None,
     store: StoreFile = None,
-    replace: Annotated[
-        bool, Option("--replace", help="Also overwrite and delete keys, so that --prefix equals the backup.")
-    ] = False,
     restore_name: Annotated[str | None, Option("--name", help="Name of the EtcdKeyRestore.")] = None,
     identity_secret: IdentitySecret = None,
     expires_after: ExpiresAfter = None,
@@ -429,18 +448,14 @@ def undelete(
     Without --from and --at, the source is the moment before the named objects were deleted. That needs continuous
     backup. Otherwise, it is the latest point in the store. A selection by --resource or --prefix alone names no object,
     so it needs --from, --at or --latest.
-
-    --replace returns one tenant to the backup. Stop that tenant's API servers first. A safety snapshot is taken.
     """
-    from kubectl_etcd.commands.undelete import undelete_keys
+    from kubectl_etcd.commands.key_restore import restore_keys
     from kubectl_etcd.model.key_restores import key_selection
 
     try:
         keys = key_selection(objects or (), kube_namespace or (), resource or (), prefix)
     except ValueError as error:
         raise BadParameter(str(error)) from None
-    if replace and list(keys) != ["prefix"]:
-        raise BadParameter("--replace requires --prefix, without objects, --kube-namespace or --resource.")
     names_objects = objects or (kube_namespace and not resource)
     if not (names_objects or backup or at or latest):
         raise BadParameter("Name the deleted objects, or specify --from, --at or --latest.")
@@ -448,12 +463,12 @@ def undelete(
         raise BadParameter("--latest cannot be combined with --from or --at.")
     if latest and names_objects:
         raise BadParameter("Omit --latest. Named objects are read from the latest point before their deletion.")
-    undelete_keys(
+    restore_keys(
         ctx.obj,
         name,
         ChangeOptions(wait, _seconds(timeout), dry_run, output, yes),
         keys=keys,
-        mode="Replace" if replace else "Missing",
+        mode="Missing",
         data=_data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret),
         restore_name=restore_name,
         expires_after=expires_after,

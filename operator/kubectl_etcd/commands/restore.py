@@ -1,4 +1,4 @@
-"""`kubectl etcd restore`. `upload` implements --from-file."""
+"""`kubectl etcd restore`. `upload` implements --from-file, and `key_restore` --prefix."""
 
 from datetime import UTC, datetime
 

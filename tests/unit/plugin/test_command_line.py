@@ -53,6 +53,11 @@ def test_completion(line: str, expected: list[str]) -> None:
         "--latest --at=7",
         "--latest --schedule=s --store=f",
         "--rollback --schedule=s",
+        "--prefix=/t",
+        "--prefix=/t --rollback",
+        "--prefix=/t --from-file=f",
+        "--prefix=/t --latest --no-safety-snapshot",
+        "--prefix= --latest",
         "--rollback --expires-after=2h",
     ],
 )

@@ -11,7 +11,7 @@ from etcd_operator.api.source import Source
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.app import RESTORE_TIMEOUT, app
 from kubectl_etcd.cluster import objects
-from kubectl_etcd.commands import changes, restore, undelete
+from kubectl_etcd.commands import changes, key_restore, restore
 from kubectl_etcd.commands.sources import Choice
 from kubectl_etcd.model.arguments import parse_timeout
 from support.plugin import backup, cluster
@@ -32,7 +32,7 @@ def surroundings(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "list_for", lambda *_: [])
     monkeypatch.setattr(changes, "confirm", lambda *_: None)
     monkeypatch.setattr(changes, "create", create)
-    for module in (restore, undelete):
+    for module in (restore, key_restore):
         monkeypatch.setattr(module, "choose_source", lambda *_, **__: CHOICE)
 
 
@@ -42,10 +42,17 @@ def request_of(line: str) -> Manifest:
     return dict(created.value.args[0])
 
 
-@pytest.mark.parametrize("line", ["restore a --from=b", "undelete a namespace/shop"])
+@pytest.mark.parametrize("line", ["restore a --from=b", "restore a --from=b --prefix=/t", "undelete a namespace/shop"])
 def test_only_expires_after_sets_the_expiry(line: str) -> None:
     assert request_of(f"{line} --timeout=2h")["spec"] == request_of(f"{line} --timeout=1s")["spec"]
     assert request_of(f"{line} --expires-after=2h")["spec"]["expiresAfter"] == "2h"
+
+
+@pytest.mark.parametrize(("command", "mode"), [("restore", "Replace"), ("undelete", "Missing")])
+def test_prefix_limits_the_request_to_its_keys(command: str, mode: str) -> None:
+    request = request_of(f"{command} a --latest --prefix=/t")
+    assert request["kind"] == "EtcdKeyRestore"
+    assert (request["spec"]["keys"], request["spec"]["mode"]) == ({"prefix": "/t"}, mode)
 
 
 def test_default_wait_outlasts_every_request() -> None:

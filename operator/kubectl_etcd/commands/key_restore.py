@@ -1,4 +1,4 @@
-"""`kubectl etcd undelete`. The EtcdKeyRestore is deleted again unless the user confirms its preview."""
+"""`kubectl etcd undelete` and `restore --prefix`. The EtcdKeyRestore is deleted unless its preview is confirmed."""
 
 from contextlib import ExitStack
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ from kubectl_etcd.model.key_restores import (
 )
 
 
-def undelete_keys(
+def restore_keys(
     kubectl: Kubectl,
     name: str,
     options: ChangeOptions,
