@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from typer import Argument, BadParameter, Context, Exit, Option, Typer
 
 from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.help import GroupedCommands
 from kubectl_etcd.model.arguments import (
     GLOBAL_FLAGS,
     ChangeOptions,
@@ -21,6 +22,7 @@ from kubectl_etcd.model.arguments import (
 
 app = Typer(
     name="kubectl etcd",
+    cls=GroupedCommands,
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,
@@ -202,7 +204,7 @@ def backup(
     name: Name,
     backup_name: Annotated[str | None, Option("--name", help="Name of the EtcdBackup. Default: generated.")] = None,
     schedule: Annotated[
-        str | None, Option(help="Use the store and encryption keys of this EtcdBackupSchedule.")
+        str | None, Option(metavar="NAME", help="Use the store and encryption keys of this EtcdBackupSchedule.")
     ] = None,
     claim: Annotated[str | None, Option(help="Store the backup on this PersistentVolumeClaim.")] = None,
     store: StoreFile = None,
@@ -257,9 +259,9 @@ def backups(
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
-    """List backups, with the newest last, and the periods that continuous backup can restore.
+    """List backups, and the periods that continuous backup covers.
 
-    By default, the command lists the EtcdBackups, including those of a deleted cluster.
+    By default, the command lists the EtcdBackups, including those of a deleted cluster. The newest is last.
 
     With --schedule or --store, a temporary pod lists what the store has, and shows what restore --latest would do. No
     EtcdBackup or EtcdCluster needs to exist. The pod has the helper settings of cluster NAME, or of the schedule's.
@@ -322,7 +324,7 @@ def restore(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Replace the data of a cluster with a backup, a point in time or a snapshot file.
+    """Replace the data with a backup, a point in time or a file.
 
     Later writes are lost. The command shows the exact point and the loss, and asks for confirmation. If the store has
     several histories, it prints the command that restores each of them.
@@ -440,7 +442,7 @@ def undelete(
     dry_run: Annotated[bool, Option("--dry-run", help="End after the preview.")] = False,
     output: Format = None,
 ) -> None:
-    """Bring back deleted objects or keys, without rewinding the others.
+    """Bring back deleted objects or keys, and keep all other writes.
 
     etcd and its API servers keep running. The command shows a preview and asks for confirmation. An object returns
     with what its deletion took along, except for what a controller creates again or would do harm with.
@@ -587,7 +589,10 @@ def defrag(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Defragment the members one at a time, regardless of the maintenance window."""
+    """Defragment the members one at a time.
+
+    The request does not wait for the maintenance window.
+    """
     from kubectl_etcd.commands.maintenance import request_defragmentation
 
     request_defragmentation(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output))
@@ -666,9 +671,9 @@ def resume(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Start a hibernated cluster, and let the operator change a paused cluster again.
+    """Resume a hibernated or paused cluster.
 
-    The command waits until the cluster is ready.
+    The members start, and the operator makes changes again. The command waits until the cluster is ready.
     """
     from kubectl_etcd.commands.maintenance import resume_cluster
 

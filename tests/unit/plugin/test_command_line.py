@@ -1,9 +1,12 @@
 """Argument handling, completion and startup cost."""
 
+import re
 import subprocess
 import sys
 
 import pytest
+from typer.core import TyperGroup
+from typer.main import get_command
 from typer.testing import CliRunner
 
 from devtools.project import ROOT
@@ -68,6 +71,15 @@ def test_contradictory_source_is_a_usage_error(flags: str) -> None:
 @pytest.mark.parametrize("flags", ["--prefix=/a", "--prefix=/a --latest --at=7", "namespace/shop --latest"])
 def test_unclear_point_of_an_undelete_is_a_usage_error(flags: str) -> None:
     assert CliRunner().invoke(app, ["undelete", "a", *flags.split()]).exit_code == 2
+
+
+def test_help_lists_each_command_once() -> None:
+    root = get_command(app)
+    assert isinstance(root, TyperGroup)
+    listed = re.findall(
+        r"^  ([a-z-]+)  ", CliRunner().invoke(app, ["--help"]).output.partition(" Commands:")[2], re.MULTILINE
+    )
+    assert sorted(listed) == sorted(root.commands)
 
 
 def test_help_loads_no_slow_library() -> None:
