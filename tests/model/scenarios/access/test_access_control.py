@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.api.cluster.tls import TLSSpec
 from etcd_operator.controllers.cluster.resources.config_map import etcd_options
-from etcd_operator.controllers.cluster.status.available import MEMBER_STARTUP_GRACE_PERIOD
+from etcd_operator.controllers.cluster.status.expected_outages import MEMBER_STARTUP_GRACE_PERIOD
 from etcd_operator.core.etcd.auth import Access, Action, AuthChange, Permission, role_of
 from etcd_operator.core.etcd.errors import error_from
 from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, SERVING_LABEL, Manifest

@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.operations.restore.progress import is_in_
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.fleet import rollout_timeout
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.controllers.cluster.status.available import is_outage_planned
+from etcd_operator.controllers.cluster.status.expected_outages import is_outage_planned
 from etcd_operator.core.etcd.model import MemberMetrics, Timings
 from etcd_operator.core.kube.names import Manifest
 from support.builders import NOW, answer, edited, make_applied, make_state, member_id, no_response, observation

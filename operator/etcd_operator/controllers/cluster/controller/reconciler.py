@@ -50,9 +50,9 @@ from etcd_operator.controllers.cluster.operations.deletion.rules import sync_fin
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
-from etcd_operator.controllers.cluster.status.available import has_had_clients
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
+from etcd_operator.controllers.cluster.status.expected_outages import has_had_clients
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.conditions import as_json

@@ -41,9 +41,10 @@ from etcd_operator.controllers.cluster.state.prefix_owners import prefix_owners
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.proxies import is_login_open
 from etcd_operator.controllers.cluster.status.access_control import access_control_status
-from etcd_operator.controllers.cluster.status.available import available_condition, has_had_clients
+from etcd_operator.controllers.cluster.status.available import available_condition
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
 from etcd_operator.controllers.cluster.status.deletion import deletion_condition
+from etcd_operator.controllers.cluster.status.expected_outages import has_had_clients
 from etcd_operator.controllers.cluster.status.operator_rollout import evaluate_operator_rollout
 from etcd_operator.controllers.cluster.status.progressing import (
     add_start_delay,

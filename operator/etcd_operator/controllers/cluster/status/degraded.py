@@ -18,7 +18,8 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.proxies import proxy_problem
-from etcd_operator.controllers.cluster.status.available import CUTOVER_MESSAGE, is_outage_planned, is_starting
+from etcd_operator.controllers.cluster.status.available import CUTOVER_MESSAGE
+from etcd_operator.controllers.cluster.status.expected_outages import is_outage_planned, is_starting
 from etcd_operator.controllers.cluster.status.progressing import first_member_problem
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
