@@ -1,12 +1,16 @@
 """A schemaless protobuf codec for varint and length-delimited fields.
 
-etcd's files and the metadata of Kubernetes objects need no other types.
+It is for Kubernetes objects, for the records in etcd's files, and for limits that apply before a response is parsed.
+The protobuf library parses etcd's RPCs. See https://protobuf.dev/programming-guides/encoding/.
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from typing import Any
 
 _WIRE_VARINT, _WIRE_BYTES = 0, 2
+#: Without a limit, the time to decode a number grows with the square of its length.
+_MAX_VARINT_BITS = 64
 
 
 class DamagedError(Exception):
@@ -23,34 +27,41 @@ def decode_repeated(encoded: bytes, number: int) -> list[Any]:
     return [value for field, value in _fields(encoded) if field == number]
 
 
-def _fields(encoded: bytes) -> Iterator[tuple[int, Any]]:
+def has_more_fields(encoded: bytes, limit: int) -> bool:
+    """Return whether a message has more than `limit` fields, without copying their values. Raises `DamagedError`."""
+    return any(islice(_fields(memoryview(encoded)), limit, limit + 1))
+
+
+def _fields(encoded: bytes | memoryview) -> Iterator[tuple[int, Any]]:
     offset, end = 0, len(encoded)
-    try:
-        while offset < end:
-            key, offset = _decode_varint(encoded, offset)
-            value, offset = _decode_varint(encoded, offset)
-            if key & 7 == _WIRE_VARINT:
-                yield key >> 3, value
-            elif key & 7 == _WIRE_BYTES:
-                start, offset = offset, offset + value
-                yield key >> 3, encoded[start:offset]
-            else:
-                raise DamagedError(f"a field has the unsupported wire type {key & 7}")
-    except IndexError:
-        offset = end + 1
+    while offset < end:
+        key, offset = decode_varint(encoded, offset)
+        value, offset = decode_varint(encoded, offset)
+        if key & 7 == _WIRE_VARINT:
+            yield key >> 3, value
+        elif key & 7 == _WIRE_BYTES:
+            start, offset = offset, offset + value
+            yield key >> 3, encoded[start:offset]
+        else:
+            raise DamagedError(f"a field has the unsupported wire type {key & 7}")
     if offset > end:
         raise DamagedError("a field is truncated")
 
 
-def _decode_varint(encoded: bytes, offset: int) -> tuple[int, int]:
-    """Return the varint at `offset` and the offset after it."""
-    byte = encoded[offset]
-    value, shift = byte & 0x7F, 7
-    while byte & 0x80:
-        offset += 1
+def decode_varint(encoded: bytes | memoryview, offset: int) -> tuple[int, int]:
+    """Return the varint at `offset` and the offset after it. Raises `DamagedError`."""
+    try:
         byte = encoded[offset]
-        value |= (byte & 0x7F) << shift
-        shift += 7
+        value, shift = byte & 0x7F, 7
+        while byte & 0x80:
+            if shift >= _MAX_VARINT_BITS:
+                raise DamagedError("a field has a number that is too long")
+            offset += 1
+            byte = encoded[offset]
+            value |= (byte & 0x7F) << shift
+            shift += 7
+    except IndexError:
+        raise DamagedError("a field is truncated") from None
     return value, offset + 1
 
 

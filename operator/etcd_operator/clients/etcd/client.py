@@ -20,9 +20,8 @@ from typing import Any
 import grpc
 import grpc.aio
 from aetcd import rpc
-from google.protobuf.unknown_fields import UnknownFieldSet
 
-from etcd_operator.clients.etcd import limits
+from etcd_operator.clients.etcd import limits, messages
 from etcd_operator.core.etcd.auth import Access, Action, AuthChange, AuthStatus, Permission
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, MAX_DETAIL_CHARS, ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.model import (
@@ -65,11 +64,6 @@ _CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.max_metadata_size", limits.MAX_METADATA_BYTES),
     ("grpc.absolute_max_metadata_size", limits.MAX_METADATA_BYTES),
 )
-
-
-# Fields that etcd 3.6 added to StatusResponse (api/etcdserverpb/rpc.proto). The generated messages
-# are older, but protobuf preserves unknown fields, so we read them by number.
-_STORAGE_VERSION, _DOWNGRADE_INFO, _DOWNGRADE_TARGET = 11, 13, 2
 
 
 def _no_count(_method: str, _outcome: str) -> None:
@@ -158,11 +152,12 @@ class EtcdClient:
 
     async def status(self, endpoint: Endpoint, *, timeout: float = 2.0) -> MemberReport:
         """Return the member's own status. This works without a quorum or a leader."""
-        response = await self._call(endpoint, "Maintenance", "Status", rpc.StatusRequest(), rpc.StatusResponse, timeout)
+        key = (endpoint, limits.MAX_RESPONSE_BYTES)
+        content = await self._exchange(key, "Maintenance", "Status", rpc.StatusRequest(), timeout)
+        response = limits.parse_response(rpc.StatusResponse, content)
+        additions = limits.parse_response(messages.StatusAdditions, content)
         limits.check_count(response.version, limits.MAX_VERSION_CHARS, "characters in the version")
         limits.check_count(response.errors, limits.MAX_ENTRIES, "errors")
-        extra_fields = _unknown_fields(response)
-        downgrade = extra_fields.get(_DOWNGRADE_INFO)
         return MemberReport(
             cluster_id=response.header.cluster_id,
             member_id=response.header.member_id,
@@ -175,8 +170,8 @@ class EtcdClient:
             revision=response.header.revision,
             db_size=response.dbSize,
             db_size_in_use=response.dbSizeInUse,
-            storage_version=_text(extra_fields.get(_STORAGE_VERSION)),
-            downgrade_target=_downgrade_target(downgrade) if isinstance(downgrade, bytes) else None,
+            storage_version=_version(additions.storage_version),
+            downgrade_target=_version(additions.downgrade_info.target_version),
             errors=tuple(error[:MAX_DETAIL_CHARS] for error in response.errors),
         )
 
@@ -692,15 +687,5 @@ def _alarm_kind(number: int) -> AlarmKind:
     return known.get(number, AlarmKind.OTHER)
 
 
-def _unknown_fields(message: Any) -> dict[int, Any]:
-    """Return the fields that the generated message does not define, keyed by field number."""
-    return {unknown.field_number: unknown.data for unknown in UnknownFieldSet(message)}
-
-
-def _text(data: Any) -> str | None:
-    return data[: limits.MAX_VERSION_CHARS].decode(errors="replace") if isinstance(data, bytes) else None
-
-
-def _downgrade_target(downgrade_info: bytes) -> str | None:
-    # StatusRequest has no fields, so parsing with it exposes all fields of the nested message by number.
-    return _text(_unknown_fields(limits.parse_response(rpc.StatusRequest, downgrade_info)).get(_DOWNGRADE_TARGET))
+def _version(encoded: bytes) -> str | None:
+    return encoded[: limits.MAX_VERSION_CHARS].decode(errors="replace") or None

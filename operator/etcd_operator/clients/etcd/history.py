@@ -11,11 +11,12 @@ import grpc.aio
 from aetcd import rpc
 
 from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.clients.etcd.limits import parse_response
+from etcd_operator.clients.etcd.messages import RoleList
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.model import Endpoint
-from etcd_operator.core.protobuf import decode_fields, decode_repeated
 
 #: etcd splits a watch response at its `max-request-bytes`, which users can raise.
 _MAX_MESSAGE_BYTES: Final = 256 * 2**20
@@ -24,8 +25,6 @@ _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_by
 #: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _READ_TIMEOUT_SECONDS: Final = 5.0
-#: The fields of AuthRoleListResponse in api/etcdserverpb/rpc.proto.
-_HEADER_FIELD, _ROLES_FIELD = 1, 2
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -85,14 +84,13 @@ class HistoryReader:
     async def owners(self, cluster_id: int) -> OwnerRoles:
         """List the owner roles. The request is a Raft entry, so the result is exact for the revision in its header."""
         with _etcd_errors():
-            # The generated stub cannot parse a response with any name that is not UTF-8.
             list_roles = self._channel.unary_unary("/etcdserverpb.Auth/RoleList")
-            response = await list_roles(b"", timeout=_READ_TIMEOUT_SECONDS)
-        header = rpc.ResponseHeader.FromString(decode_fields(response).get(_HEADER_FIELD, b""))
-        if header.cluster_id != cluster_id:
+            content = await list_roles(rpc.AuthRoleListRequest().SerializeToString(), timeout=_READ_TIMEOUT_SECONDS)
+        response = parse_response(RoleList, content)
+        if response.header.cluster_id != cluster_id:
             raise EtcdError(ErrorKind.UNAVAILABLE, "another etcd cluster responded")
-        names = map(decode_owner_role, decode_repeated(response, _ROLES_FIELD))
-        return OwnerRoles(header.revision, frozenset(filter(None, names)))
+        names = map(decode_owner_role, response.roles)
+        return OwnerRoles(response.header.revision, frozenset(filter(None, names)))
 
     async def watch(self, cluster_id: int, after_revision: int) -> AsyncGenerator[Change, None]:
         """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded."""

@@ -12,6 +12,7 @@ from google.protobuf.message import DecodeError
 from etcd_operator.core.budget import KIB, MIB
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import TLSIdentity
+from etcd_operator.core.protobuf import DamagedError, has_more_fields
 
 #: The member list of seven members has about 2 KiB.
 MAX_RESPONSE_BYTES = 32 * KIB
@@ -40,7 +41,6 @@ MAX_CREDENTIAL_KEY_BYTES = 4 * KIB
 
 #: The fields of a RangeResponse other than its keys: header, more and count.
 _OTHER_RANGE_FIELDS = 3
-_WIRE_VARINT, _WIRE_BYTES = 0, 2
 
 
 def invalid_response(problem: str) -> EtcdError:
@@ -73,27 +73,10 @@ def check_key_count(content: bytes, limit: int) -> None:
     """Raise `EtcdError` if an encoded RangeResponse has more fields than `limit` keys can account for.
 
     This runs before parsing. An empty key takes only two bytes, so a response within the byte limit could otherwise
-    expand to millions of objects. The encoding is described at https://protobuf.dev/programming-guides/encoding/.
+    expand to millions of objects.
     """
-    position = 0
-    for _ in range(limit + _OTHER_RANGE_FIELDS):
-        if position >= len(content):
-            return
-        tag, position = _read_varint(content, position)
-        number, position = _read_varint(content, position)
-        if tag & 7 == _WIRE_BYTES:
-            position += number
-        elif tag & 7 != _WIRE_VARINT:
-            raise invalid_response("is malformed")
-    if position < len(content):
-        raise invalid_response(f"has more than {limit} keys")
-
-
-def _read_varint(content: bytes, position: int) -> tuple[int, int]:
-    """Return the number at `position`, and the position after it."""
-    number = 0
-    for index, byte in enumerate(content[position : position + 10]):
-        number |= (byte & 0x7F) << (7 * index)
-        if byte < 0x80:
-            return number, position + index + 1
-    raise invalid_response("is malformed")
+    try:
+        if has_more_fields(content, limit + _OTHER_RANGE_FIELDS):
+            raise invalid_response(f"has more than {limit} keys")
+    except DamagedError:
+        raise invalid_response("is malformed") from None

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import BinaryIO, Final
 
 from etcd_operator.core.etcd.model import KeyValue
-from etcd_operator.core.protobuf import DamagedError, decode_fields
+from etcd_operator.core.protobuf import DamagedError, decode_fields, decode_varint
 from etcd_operator.core.snapshot.bbolt import Database, Entry
 from etcd_operator.core.snapshot.errors import damaged, not_a_snapshot
 
@@ -22,7 +22,6 @@ REVISION_BYTES: Final = 17
 _MAX_REVISION: Final = 2**62
 #: The protobuf tag of KeyValue.key, which is the first field.
 _KEY_TAG: Final = b"\x0a"
-_MAX_VARINT_BYTES: Final = 5
 _VERSION: Final = re.compile(rb"(\d{1,3})\.(\d{1,3})\.")
 _SETTINGS: Final = {
     b"meta": (b"storageVersion", b"finishedCompactRev", b"scheduledCompactRev"),
@@ -199,12 +198,12 @@ class _History:
 
 def _key_of(key_value: bytes) -> bytes:
     """Return the key of an encoded mvccpb.KeyValue, without decoding the other fields."""
-    if key_value.startswith(_KEY_TAG):
-        length = 0
-        for index, byte in enumerate(key_value[1 : 1 + _MAX_VARINT_BYTES]):
-            length |= (byte & 0x7F) << 7 * index
-            if not byte & 0x80:
-                return key_value[index + 2 : index + 2 + length]
+    try:
+        if key_value.startswith(_KEY_TAG):
+            length, start = decode_varint(key_value, len(_KEY_TAG))
+            return key_value[start : start + length]
+    except DamagedError:
+        pass
     raise damaged("The database has an entry that is not a key of etcd.")
 
 

@@ -14,11 +14,15 @@ from aetcd import rpc
 from etcd_operator.clients.etcd import limits
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.handshake import probe_tls
+from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.clients.etcd.keyspace import hash_keyspace
 from etcd_operator.clients.memory_file import memory_file
+from etcd_operator.core.continuous.owners import OwnerRoles
+from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX
 from etcd_operator.core.etcd.errors import MAX_DETAIL_CHARS, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
 from etcd_operator.core.pki.issuing import generate_ca, issue
+from etcd_operator.core.protobuf import encode_fields
 from support.memory import allocates_at_most
 
 #: Field 2 with no content: an empty member, alarm or key.
@@ -148,6 +152,21 @@ async def test_new_status_fields_of_another_type_are_ignored(member: Member) -> 
     member.response = b"\x58\x01" + b"\x62\x01\xff" + b"\x68\x01"  # Fields 11, 12 and 13.
     result = await member.client.status(member.endpoint)
     assert (result.storage_version, result.downgrade_target) == (None, None)
+
+
+async def test_new_status_fields_are_truncated_and_need_not_be_utf8(member: Member) -> None:
+    member.response = encode_fields({11: b"3" * 100, 13: encode_fields({1: 1, 2: b"3.\xff"})})
+    result = await member.client.status(member.endpoint)
+    assert result.storage_version == "3" * limits.MAX_VERSION_CHARS
+    assert result.downgrade_target == "3.\N{REPLACEMENT CHARACTER}"
+
+
+async def test_role_that_is_not_utf8_does_not_hide_the_owners(member: Member) -> None:
+    cluster_id, owner = 2**64 - 1, f"{OWNER_ROLE_PREFIX}team:/a/"
+    response = rpc.AuthRoleListResponse(header={"cluster_id": cluster_id, "revision": 7}, roles=[owner])
+    member.response = response.SerializeToString() + encode_fields({2: b"\xff"})
+    async with HistoryReader(member.endpoint) as reader:
+        assert await reader.owners(cluster_id) == OwnerRoles(7, frozenset({owner}))
 
 
 @pytest.mark.parametrize("length", [8000, 1024**2])
