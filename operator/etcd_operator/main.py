@@ -1,5 +1,7 @@
 """Operator entry point: starts the components and shuts them down in order.
 
+The Kopf handlers are in `runtime/watches/handlers.py`. The leader runs them with `kopf.operator`, not `kopf run`.
+
 The exit code is 0 after SIGTERM or SIGINT, 1 if a component fails or CRDs are missing, and 2 for invalid settings.
 Kubernetes then restarts the container.
 
@@ -43,7 +45,7 @@ from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
 from etcd_operator.runtime.watchdog import ApiServerUnreachableError, ApiServerWatchdog
-from etcd_operator.runtime.watches import Watcher, WatchTrial
+from etcd_operator.runtime.watches.watcher import Watcher, WatchTrial
 
 #: One `kubectl apply` installs both the CRDs and the operator, so the CRDs may appear slightly later.
 CRD_WAIT_SECONDS = 30.0

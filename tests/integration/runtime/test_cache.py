@@ -17,9 +17,9 @@ from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, ETCDCLUSTERS, STATEFULSETS, Resource
 from etcd_operator.core.budget import MIB, Budget
 from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
-from etcd_operator.runtime import watches
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.watches import Watcher
+from etcd_operator.runtime.watches import workarounds
+from etcd_operator.runtime.watches.watcher import Watcher
 from integration.api_server import ApiServer
 from integration.faulty_proxy import FaultyProxy
 from integration.running_operator import etcd_cluster
@@ -139,7 +139,7 @@ async def test_broken_watch_is_bypassed_and_its_missed_deletion_is_found(
 async def test_large_objects_are_listed_in_small_pages_and_not_stored(
     proxy: FaultyProxy, kube: Kube, namespace: str, monkeypatch: pytest.MonkeyPatch, budget: Budget
 ) -> None:
-    monkeypatch.setattr(watches, "PAGE_BUDGET", budget)
+    monkeypatch.setattr(workarounds, "PAGE_BUDGET", budget)
     large = {f"large-{number}": "x" * MAX_OBJECT_BYTES for number in range(3)}
     for name, value in large.items():
         await kube.apply(config_map(namespace, name, value, cluster="b"))

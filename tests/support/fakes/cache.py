@@ -5,7 +5,7 @@ from collections.abc import Collection
 from etcd_operator.clients.kube.cache import Entry, WatchCache, is_watched
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.runtime.watches import OWNED_RESOURCES
+from etcd_operator.runtime.watches.handlers import OWNED_RESOURCES
 
 
 def sync_cache(cache: WatchCache, stored: Collection[Manifest]) -> None:

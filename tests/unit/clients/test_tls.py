@@ -21,12 +21,13 @@ from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.clients.kube.resources import NAMESPACES
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.core.problem import Problem
-from etcd_operator.runtime import watches
+from etcd_operator.runtime.watches.watcher import Watcher
 from support.certificates import ACCEPTED, REJECTED, Case
 from unit.clients.kube.test_kubeconfig import encoded, kubeconfig
 from unit.controllers.binding.test_controller import secret
 from unit.controllers.binding.test_operator_crashes import CrashingKube, CrashPoint, Scenario
 from unit.controllers.binding.test_rules import binding
+from unit.runtime.test_watches import open_watch_session
 
 CAUSES = {
     "expired": "certificate has expired",
@@ -100,13 +101,13 @@ async def target_client(folder: Path, port: int) -> None:
     await read_namespace(Connection.from_kubeconfig((folder / "kubeconfig").read_bytes(), origin="a test"))
 
 
-def new_watcher() -> watches.Watcher:
+def new_watcher() -> Watcher:
     cache = WatchCache(cast(Kube, None))
-    return watches.Watcher(("EtcdCluster",), (), cache=cache, on_change=lambda key: None, on_list=lambda: None)
+    return Watcher(("EtcdCluster",), (), cache=cache, on_change=lambda key: None, on_list=lambda: None)
 
 
 async def watch_client(folder: Path, port: int) -> None:
-    login = await new_watcher()._login(watches._Activity())
+    login = await open_watch_session()
     async with login.aiohttp_session as session:
         assert (await session.get(login.server)).status == 404
 

@@ -6,7 +6,7 @@ import threading
 import time
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 import aiohttp
 import kopf
@@ -18,23 +18,36 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import SECRETS
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLUSTER_LABEL
 from etcd_operator.core.pki.issuing import issue
-from etcd_operator.runtime import watches
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.watches import Watcher, WatchError
+from etcd_operator.runtime.watches import workarounds
+from etcd_operator.runtime.watches.feed import Feed
+from etcd_operator.runtime.watches.watcher import Watcher
+from etcd_operator.runtime.watches.workarounds import Activity, ListRecorder, WatchError, open_session
 from unit.clients.kube.test_kubeconfig import CA, CLUSTER, NOW, OTHER, encoded, kubeconfig
 
 A = Key("EtcdCluster", "ns", "a")
 NO_API = cast(Kube, None)
 
 
+def new_feed(namespaces: tuple[str, ...], keys: list[Key]) -> Feed:
+    return Feed(
+        WatchCache(NO_API),
+        namespaces,
+        call_soon=asyncio.get_running_loop().call_soon,
+        on_change=keys.append,
+        on_list=lambda: None,
+        on_status=lambda scope, status: None,
+    )
+
+
+async def open_watch_session() -> kopf.AiohttpSession:
+    return await open_session(Activity(), ListRecorder((), new_feed((), [])), lambda verb, code: None)
+
+
 async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[Key]:
     keys: list[Key] = []
-    watcher = Watcher(
-        ("EtcdCluster",), namespaces, cache=WatchCache(NO_API), on_change=keys.append, on_list=lambda: None
-    )
-    handler: Any = watcher._handler(SECRETS)
     metadata = {"name": "s", "namespace": "x", "labels": labels, "resourceVersion": "1"}
-    await handler(event={"type": "ADDED", "object": {"metadata": metadata}})
+    new_feed(namespaces, keys).put(SECRETS, {"metadata": metadata})
     await asyncio.sleep(0)
     return keys
 
@@ -81,9 +94,7 @@ async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypa
     monkeypatch.setenv("KUBECONFIG", str(config))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     monkeypatch.setattr("etcd_operator.clients.kube.connection.RELOAD_INTERVAL_SECONDS", 0)
-    login = await Watcher((), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)._login(
-        watches._Activity()
-    )
+    login = await open_watch_session()
 
     renewed = {"client-certificate-data": encoded(OTHER.cert_pem), "client-key-data": encoded(OTHER.key_pem)}
     config.write_bytes(kubeconfig({**CLUSTER, "server": url}, renewed))
@@ -96,8 +107,8 @@ async def test_new_client_certificate_is_used_after_401(tmp_path: Path, monkeypa
 @pytest.fixture
 async def impatient_watcher(monkeypatch: pytest.MonkeyPatch) -> Watcher:
     """A watcher that gives up on Kopf after five heartbeats of 10 ms without a request."""
-    monkeypatch.setattr(watches, "HEARTBEAT_INTERVAL_SECONDS", 0.01)
-    monkeypatch.setattr(watches, "MAX_IDLE_HEARTBEATS", 5)
+    monkeypatch.setattr(workarounds, "HEARTBEAT_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr(workarounds, "MAX_IDLE_HEARTBEATS", 5)
     return Watcher(("EtcdCluster",), (), cache=WatchCache(NO_API), on_change=lambda key: None, on_list=lambda: None)
 
 
@@ -138,7 +149,7 @@ async def test_silent_watch_counts_as_activity_until_it_is_closed() -> None:
         return response
 
     finished = asyncio.Event()
-    activity = watches._Activity()
+    activity = Activity()
     async with test_utils.RawTestServer(stream) as server, aiohttp.ClientSession(middlewares=[activity.track]) as http:
         async with http.get(server.make_url("/")):
             assert [activity.check(), activity.check()] == [True, True]
@@ -150,7 +161,7 @@ async def test_throttled_watches_count_as_active() -> None:
     async def throttle(_: web.BaseRequest) -> web.Response:
         return web.Response(status=429, headers={"Retry-After": "30"})
 
-    activity = watches._Activity()
+    activity = Activity()
     middlewares = [activity.track]
     async with test_utils.RawTestServer(throttle) as server, aiohttp.ClientSession(middlewares=middlewares) as http:
         (await http.get(server.make_url("/"))).close()

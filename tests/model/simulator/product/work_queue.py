@@ -9,7 +9,8 @@ from collections.abc import Callable
 from etcd_operator.clients.kube.cache import is_watched
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.runtime.controller import Key
-from etcd_operator.runtime.watches import OWNED_RESOURCES, WORKLOAD_RESOURCES, event_keys
+from etcd_operator.runtime.watches.feed import event_keys
+from etcd_operator.runtime.watches.handlers import OWNED_RESOURCES, WORKLOAD_RESOURCES
 from model.simulator.operator import Fault, Operator
 from model.simulator.store import Store
 
