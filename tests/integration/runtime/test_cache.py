@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.clients.kube.cache import MAX_OBJECT_BYTES
+from etcd_operator.clients.kube.cache_store import MAX_OBJECT_BYTES
 from etcd_operator.clients.kube.caching_client import CachingKube
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection

@@ -4,7 +4,8 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
-from etcd_operator.clients.kube.cache import Entry, Location, WatchCache, is_watched, version_of
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache_store import Entry, Location, is_watched, version_of
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, CLUSTER_KINDS, ETCDCLUSTERS, Resource
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.store import Store

@@ -2,7 +2,8 @@
 
 from collections.abc import Collection
 
-from etcd_operator.clients.kube.cache import Entry, WatchCache, is_watched
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache_store import Entry, is_watched
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.watches.handlers import OWNED_RESOURCES

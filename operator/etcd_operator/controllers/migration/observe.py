@@ -21,6 +21,7 @@ from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIG
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.dns import look_up_addresses
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
+from etcd_operator.clients.kube.bindings import find_bindings
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import (
     APISERVERBINDINGS,
@@ -232,7 +233,7 @@ class Observer:
 
         users = list(await self._kube.scan(ETCDMIGRATIONS, namespace, describe_other_cutover))
         namespaces = binding_namespaces(cluster, self._context.settings.watch_namespaces)
-        bindings = await self._context.cache.list_bindings(namespaces, (namespace, name), refresh=True)
+        bindings = await find_bindings(self._context.cache, namespaces, (namespace, name), refresh=True)
         # The binding of a migration configures no API server before that migration's cutover.
         configured = (KubeObject(raw) for raw in bindings.items if not has_migration(raw))
         users += [f"ApiServerBinding {item.namespace}/{item.name}" for item in configured]

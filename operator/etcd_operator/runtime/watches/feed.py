@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from http import HTTPStatus
 
-from etcd_operator.clients.kube.cache import Entry, Location, WatchCache, is_watched, version_of
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache_store import Entry, Location, is_watched, version_of
 from etcd_operator.clients.kube.resources import OWN_KINDS, Resource
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,

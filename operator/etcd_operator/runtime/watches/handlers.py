@@ -10,7 +10,7 @@ from typing import Any, cast
 
 import kopf
 
-from etcd_operator.clients.kube.cache import is_watched
+from etcd_operator.clients.kube.cache_store import is_watched
 from etcd_operator.clients.kube.connection import CredentialsError
 from etcd_operator.clients.kube.resources import CLUSTER_KINDS, DEPLOYMENTS, JOBS, STATEFULSETS, Resource
 from etcd_operator.core.kube.names import MANAGED_BY_LABEL, MANAGER, Manifest

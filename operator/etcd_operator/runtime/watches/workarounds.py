@@ -15,7 +15,7 @@ import kopf
 import structlog
 
 from etcd_operator.clients.http import read_body
-from etcd_operator.clients.kube.cache import version_of
+from etcd_operator.clients.kube.cache_store import version_of
 from etcd_operator.clients.kube.client import RequestObserver
 from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.decoding import check_event, check_page

@@ -6,7 +6,7 @@ that misses a dependency or a deadline therefore stalls here too.
 
 from collections.abc import Callable
 
-from etcd_operator.clients.kube.cache import is_watched
+from etcd_operator.clients.kube.cache_store import is_watched
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.watches.feed import event_keys

@@ -5,8 +5,9 @@ from typing import Any, cast
 
 import pytest
 
-from etcd_operator.clients.kube import cache as cache_module
-from etcd_operator.clients.kube.cache import MAX_OBJECT_BYTES, Entry, WatchCache
+from etcd_operator.clients.kube import cache_store
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache_store import MAX_OBJECT_BYTES, Entry
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import CONFIGMAPS
 from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
@@ -116,7 +117,7 @@ async def test_large_object_is_read_live() -> None:
 
 
 async def test_full_namespace_does_not_displace_another(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cache_module, "MAX_NAMESPACE_BYTES", 10_000)
+    monkeypatch.setattr(cache_store, "MAX_NAMESPACE_BYTES", 10_000)
     cache = synced_cache()
     for number in range(1, 20):
         cache.put(CONFIGMAPS, entry(number, namespace="full", name=f"c{number}", value=secrets.token_hex(2000)))

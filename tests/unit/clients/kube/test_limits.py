@@ -13,7 +13,9 @@ from aiohttp import web
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.clients.kube import client, decoding
-from etcd_operator.clients.kube.cache import Entry, WatchCache
+from etcd_operator.clients.kube.bindings import find_bindings
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache_store import Entry
 from etcd_operator.clients.kube.client import MAX_RESPONSE_BYTES, MAX_UNTRUSTED_ITEMS, UNTRUSTED_BUDGET
 from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.decoding import OBJECT_BUDGET, check_event, check_object
@@ -308,7 +310,8 @@ async def test_bindings_of_many_namespaces_need_at_most_one_request(api: Any, re
     allowed = [f"guest-{number}" for number in range(100)]
     items = [binding("guest-1"), binding("guest-2", 30_000), binding("stranger"), binding("hostile", 30_000)]
     async with api(script := Script(ok({"items": items}))) as kube:
-        listed = await watched(kube, APISERVERBINDINGS, items).list_bindings(allowed, ("home", "a"), refresh=refresh)
+        cache = watched(kube, APISERVERBINDINGS, items)
+        listed = await find_bindings(cache, allowed, ("home", "a"), refresh=refresh)
     assert [raw["metadata"]["namespace"] for raw in listed.items] == ["guest-1"]
     assert listed.oversized == {"guest-2"}
     assert len(script.requests) == int(refresh)

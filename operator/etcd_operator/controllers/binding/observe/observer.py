@@ -10,7 +10,8 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.etcd import keyspace
 from etcd_operator.clients.etcd.keyspace import StorageConfig
-from etcd_operator.clients.kube.cache import ListedBindings, Reader
+from etcd_operator.clients.kube.bindings import ListedBindings, find_bindings
+from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Forbidden, NotFound, TooLarge
 from etcd_operator.clients.kube.lists import UNFINISHED_PODS
 from etcd_operator.clients.kube.resources import (
@@ -226,8 +227,8 @@ class Observer:
         namespaces: Sequence[str] | None = binding_namespaces(cluster, watched)
         if "kubeadm" in binding.target:
             namespaces = watched or None
-        return await self._context.cache.list_bindings(
-            namespaces, binding.cluster, same_target_as=observed.raw, refresh=refresh
+        return await find_bindings(
+            self._context.cache, namespaces, binding.cluster, same_target_as=observed.raw, refresh=refresh
         )
 
     async def _host_addresses(self) -> frozenset[str] | None:

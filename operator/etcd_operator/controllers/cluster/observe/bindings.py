@@ -8,7 +8,8 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from etcd_operator.clients.kube.cache import ListedBindings, Reader, WatchCache
+from etcd_operator.clients.kube.bindings import ListedBindings, find_bindings
+from etcd_operator.clients.kube.cache import Reader, WatchCache
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, SECRETS
 from etcd_operator.controllers.cluster.state.ca import parse_stored_ca
 from etcd_operator.controllers.cluster.state.deletion import is_accepted
@@ -38,7 +39,7 @@ async def list_whole_bindings(
 ) -> ListedBindings:
     """Like `list_bindings`, but return the bindings as they are stored. A CA rotation concerns all their clusters."""
     location = (cluster["metadata"]["namespace"], cluster["metadata"]["name"])
-    return await cache.list_bindings(binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
+    return await find_bindings(cache, binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
 
 
 def outdated_bindings(listed: ListedBindings, cluster: Manifest, trusted: bytes, objects: Objects) -> tuple[str, ...]:

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.kube.cache import Reader, is_watched
+from etcd_operator.clients.kube.cache import Reader
+from etcd_operator.clients.kube.cache_store import is_watched
 from etcd_operator.clients.kube.domain import cluster_domain
 from etcd_operator.clients.kube.errors import KubeError, NotFound
 from etcd_operator.clients.kube.resources import (

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import structlog
 
-from etcd_operator.clients.kube.cache import ListedBindings
+from etcd_operator.clients.kube.bindings import ListedBindings
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings

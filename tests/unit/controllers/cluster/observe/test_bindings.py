@@ -7,7 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from etcd_operator.clients.kube.cache import ListedBindings, WatchCache
+from etcd_operator.clients.kube.bindings import ListedBindings
+from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS, Resource

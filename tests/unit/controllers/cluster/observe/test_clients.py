@@ -9,7 +9,8 @@ import pytest
 
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.clients.kube.cache import Entry, WatchCache
+from etcd_operator.clients.kube.cache import WatchCache
+from etcd_operator.clients.kube.cache_store import Entry
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Unavailable
 from etcd_operator.clients.kube.resources import SECRETS, Resource
