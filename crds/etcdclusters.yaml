@@ -2462,23 +2462,26 @@ spec:
                   properties:
                     forceFrom:
                       description: |-
-                        Name of the member to recover the cluster from. Recovery runs once, for the loss in status.quorumLost.
+                        Name of the member to recover the cluster from. The recovery starts when you also set confirm.
 
                         Acknowledged writes that reached no surviving member are lost permanently. Check the revision in the Available condition first. The operator stops all members and forms a single-member cluster from this member, or from another survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
-
-                        The field takes effect only if you set it after status.quorumLost appears, and expires if the recovery has not started 10 minutes later. To renew it, or for a later loss, remove it and set it again.
                       type: string
                       maxLength: 63
                       x-kubernetes-validations:
                         - message: must be the name of a member, such as tenant-a-2
                           rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
-                    acceptDataLoss:
+                    confirm:
                       description: |-
-                        Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them.
+                        Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
-                        Like forceFrom, it must be set after status.quorumLost appears.
-                      type: boolean
-                      default: false
+                        An ID works once. If the recovery has not started within 10 minutes, the request expires, and the ID changes.
+                      type: string
+                      maxLength: 64
+                    acceptDataLoss:
+                      description: Set to status.quorumLost.id to recover from the forceFrom member even if another
+                        member has newer writes, or cannot be checked for them.
+                      type: string
+                      maxLength: 64
                     skipRevisionBump:
                       description: |-
                         Finish forceFrom without the revision bump, which needs free space for two copies of the database.
@@ -2487,7 +2490,6 @@ spec:
                       type: boolean
                       default: false
                   default:
-                    acceptDataLoss: false
                     skipRevisionBump: false
                 bootstrap:
                   description: Initial data for a new cluster. If omitted, the cluster starts empty.
@@ -3037,7 +3039,6 @@ spec:
                   minUnusedPercent: 45
                   minUnusedSize: 100Mi
                 recovery:
-                  acceptDataLoss: false
                   skipRevisionBump: false
                 bootstrap:
                   startEmptyIfNoBackup: false
@@ -3649,10 +3650,16 @@ spec:
                   description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                   type: object
                   required:
+                    - id
                     - since
                   properties:
+                    id:
+                      description: Value for spec.recovery.confirm. It is new for each loss, and after a request
+                        has expired or was withdrawn.
+                      type: string
+                      maxLength: 512
                     since:
-                      description: Time when the loss was first observed. It also identifies the loss.
+                      description: Time when the loss was first observed.
                       type: string
                       format: date-time
                       maxLength: 64
@@ -3664,17 +3671,8 @@ spec:
                       items:
                         type: string
                         maxLength: 512
-                    ignoredForceFrom:
-                      description: Value of spec.recovery.forceFrom that predates the loss or has expired. It does
-                        not trigger a recovery.
-                      type: string
-                      maxLength: 512
-                    ignoredAcceptDataLoss:
-                      description: Whether spec.recovery.acceptDataLoss predates the loss or has expired. No recovery
-                        starts until it is unset.
-                      type: boolean
-                    requestExpiresAt:
-                      description: Time when spec.recovery.forceFrom expires, unless the recovery has started.
+                    expiresAt:
+                      description: Time when the request in spec.recovery expires, unless the recovery has started.
                       type: string
                       format: date-time
                       maxLength: 64
@@ -3692,8 +3690,7 @@ spec:
                       type: string
                       maxLength: 512
                     quorumLostAt:
-                      description: The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not
-                        apply to this loss again.
+                      description: The status.quorumLost.since value of the loss.
                       type: string
                       format: date-time
                       maxLength: 64

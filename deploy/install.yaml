@@ -2696,7 +2696,6 @@ spec:
                   ipFamilyPolicy: PreferDualStack
                   type: ClusterIP
               recovery:
-                acceptDataLoss: false
                 skipRevisionBump: false
               resources:
                 requests:
@@ -5237,32 +5236,32 @@ spec:
                   rule: self.enabled || self.service.type == 'ClusterIP'
               recovery:
                 default:
-                  acceptDataLoss: false
                   skipRevisionBump: false
                 description: Recovery from a permanent loss of quorum.
                 properties:
                   acceptDataLoss:
-                    default: false
-                    description: 'Recover from the forceFrom member even if another member has newer writes, or
-                      cannot be checked for them.
+                    description: Set to status.quorumLost.id to recover from the forceFrom member even if another
+                      member has newer writes, or cannot be checked for them.
+                    maxLength: 64
+                    type: string
+                  confirm:
+                    description: 'Set to status.quorumLost.id to start the recovery. Remove it to cancel, until
+                      all members have stopped.
 
 
-                      Like forceFrom, it must be set after status.quorumLost appears.'
-                    type: boolean
+                      An ID works once. If the recovery has not started within 10 minutes, the request expires,
+                      and the ID changes.'
+                    maxLength: 64
+                    type: string
                   forceFrom:
-                    description: 'Name of the member to recover the cluster from. Recovery runs once, for the loss
-                      in status.quorumLost.
+                    description: 'Name of the member to recover the cluster from. The recovery starts when you also
+                      set confirm.
 
 
                       Acknowledged writes that reached no surviving member are lost permanently. Check the revision
                       in the Available condition first. The operator stops all members and forms a single-member
                       cluster from this member, or from another survivor with a more recent log. The others rejoin
-                      with empty data directories, and their old data is retained.
-
-
-                      The field takes effect only if you set it after status.quorumLost appears, and expires if
-                      the recovery has not started 10 minutes later. To renew it, or for a later loss, remove it
-                      and set it again.'
+                      with empty data directories, and their old data is retained.'
                     maxLength: 63
                     type: string
                     x-kubernetes-validations:
@@ -6342,13 +6341,14 @@ spec:
               quorumLost:
                 description: Details of the ongoing loss of quorum. Omitted while the cluster has a quorum.
                 properties:
-                  ignoredAcceptDataLoss:
-                    description: Whether spec.recovery.acceptDataLoss predates the loss or has expired. No recovery
-                      starts until it is unset.
-                    type: boolean
-                  ignoredForceFrom:
-                    description: Value of spec.recovery.forceFrom that predates the loss or has expired. It does
-                      not trigger a recovery.
+                  expiresAt:
+                    description: Time when the request in spec.recovery expires, unless the recovery has started.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                  id:
+                    description: Value for spec.recovery.confirm. It is new for each loss, and after a request has
+                      expired or was withdrawn.
                     maxLength: 512
                     type: string
                   members:
@@ -6359,17 +6359,13 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
-                  requestExpiresAt:
-                    description: Time when spec.recovery.forceFrom expires, unless the recovery has started.
-                    format: date-time
-                    maxLength: 64
-                    type: string
                   since:
-                    description: Time when the loss was first observed. It also identifies the loss.
+                    description: Time when the loss was first observed.
                     format: date-time
                     maxLength: 64
                     type: string
                 required:
+                - id
                 - since
                 type: object
               readyMembers:
@@ -6399,8 +6395,7 @@ spec:
                     - Completed
                     type: string
                   quorumLostAt:
-                    description: The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not
-                      apply to this loss again.
+                    description: The status.quorumLost.since value of the loss.
                     format: date-time
                     maxLength: 64
                     type: string
@@ -8330,9 +8325,8 @@ spec:
         description: 'EtcdMigration moves the data of a running etcd cluster into an empty EtcdCluster.
 
 
-          It only checks the source until you set spec.cutover to true. Deleting it during a cutover cancels the
-          cutover, unless the phase is Switching. Deleting a completed migration changes neither the source nor
-          the target.'
+          It only checks the source until you set spec.confirm. Deleting it during a cutover cancels the cutover,
+          unless the phase is Switching. Deleting a completed migration changes neither the source nor the target.'
         properties:
           apiVersion:
             description: externaletcd.io/v1alpha1.
@@ -8360,16 +8354,16 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this EtcdMigration and create another'
                   rule: self == oldSelf
-              cutover:
-                default: false
-                description: 'Change to true to start the cutover, which stops all writes to the source, copies
-                  its data, and lets the target accept writes. Change back to false to cancel, which is possible
-                  until the phase is Switching.
+              confirm:
+                description: 'Set to status.cutoverID to start the cutover, which stops all writes to the source,
+                  copies its data, and lets the target accept writes. Remove it to cancel, which is possible until
+                  the phase is Switching.
 
 
-                  An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot
-                  cause an outage.'
-                type: boolean
+                  An ID works once, so a reapplied manifest cannot cause an outage. If the cutover has not started
+                  within 5 minutes, it is canceled.'
+                maxLength: 64
+                type: string
               fenceTimeout:
                 default: 10m
                 description: Maximum time from the phase Copying, which blocks writes to the source, to the phase
@@ -8729,10 +8723,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              cutoverAllowed:
-                description: Whether the operator has seen spec.cutover set to false since the object's creation
-                  or its last cutover. Only then does setting spec.cutover to true start a cutover.
-                type: boolean
+              cutoverID:
+                description: Value for spec.confirm. It is new after each canceled cutover.
+                maxLength: 512
+                type: string
               estimatedDowntime:
                 description: Rough estimate of the time during which neither the source nor the target accepts writes.
                 maxLength: 32
@@ -8914,7 +8908,7 @@ spec:
         - message: 'metadata.name must have at most 32 characters and no dots: other objects are named after it'
           rule: size(self.metadata.name) <= 32 && !self.metadata.name.contains('.')
         - fieldPath: .spec.source
-          message: is immutable during and after a cutover. To cancel a cutover, set spec.cutover to false
+          message: is immutable during and after a cutover. To cancel a cutover, remove spec.confirm
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
             ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'']) || self.spec.source == oldSelf.spec.source'
         - fieldPath: .spec.kubeadm
@@ -8922,11 +8916,10 @@ spec:
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
             ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Canceling'']) || has(self.spec.kubeadm)
             == has(oldSelf.spec.kubeadm) && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)'
-        - fieldPath: .spec.cutover
-          message: 'cannot return to false: the target may already have accepted writes that the source does not
-            have'
+        - fieldPath: .spec.confirm
+          message: 'cannot be withdrawn: the target may already have accepted writes that the source does not have'
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Switching'',
-            ''Completed'']) || self.spec.cutover || !oldSelf.spec.cutover'
+            ''Completed'']) || !has(oldSelf.spec.confirm) || has(self.spec.confirm) && self.spec.confirm == oldSelf.spec.confirm'
     served: true
     storage: true
     subresources:

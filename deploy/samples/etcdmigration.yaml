@@ -1,4 +1,4 @@
-# Checks a running etcd, and moves its data into the empty EtcdCluster `sample` when you set spec.cutover to true.
+# Checks a running etcd, and moves its data into the empty EtcdCluster `sample` when you set spec.confirm.
 apiVersion: externaletcd.io/v1alpha1
 kind: EtcdMigration
 metadata:

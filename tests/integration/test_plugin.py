@@ -167,7 +167,7 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
     before = stored(kubectl)
     for line, change in [
         ("restore a --from b", "backupRef"),
-        ("recover a --member a-2", "forceFrom: a-2"),
+        ("recover a --member a-2", "confirm: loss"),
         ("rotate-ca a --ca peer", ROTATE_PEER),
     ]:
         refused = plugin.try_run(*line.split(), stdin="a\n")

@@ -71,7 +71,7 @@ async def test_start_stores_credentials_that_outlive_the_migration(plugin: Plugi
     plugin.run(*command, stdin=" hunter2\r\n")
 
     spec = get(kubectl, "etcdmigration/m")["spec"]
-    assert (len(spec["source"]["endpoints"]), spec["cutover"]) == (2, False)
+    assert (len(spec["source"]["endpoints"]), spec.get("confirm")) == (2, None)
     assert secret_data(kubectl, spec["source"]["passwordRef"]["name"]) == {"username": b"root", "password": b" hunter2"}
     assert secret_data(kubectl, spec["source"]["tlsRef"]["name"])["tls.key"] == key.read_bytes()
     reference = spec["kubeadm"]["kubeconfigRef"]
@@ -99,23 +99,21 @@ def test_blocked_migration_is_reported_and_gets_no_cutover(plugin: Plugin, kubec
 @pytest.mark.usefixtures("migration")
 def test_cutover_needs_confirmation_and_is_retried_after_a_cancellation(plugin: Plugin, kubectl: Kubectl) -> None:
     assert "Pass --yes" in plugin.try_run("migrate", "cutover", "m").stderr
-    assert "cutover: true" in plugin.run("migrate", "cutover", "m", "--dry-run")
+    assert "confirm: first" in plugin.run("migrate", "cutover", "m", "--dry-run")
     assert get(kubectl, "etcdmigration/m")["metadata"]["generation"] == 1
 
     command = ("migrate", "cutover", "m", "--yes", "--timeout", "1m")
     with running(plugin, *command) as output:
         assert "about 25s" in read_until(output, "cutover requested")
-        report(kubectl, 2, phase="Canceled", cutoverAllowed=False, attempt=attempt("1", cancellation="Time is up."))
+        report(kubectl, 2, phase="Canceled", cutoverID="second", attempt=attempt("1", cancellation="Time is up."))
         read_until(output, "error: The cutover was canceled. Time is up.")
 
     with running(plugin, *command) as output:
-        read_until(output, "Waiting for the operator")
-        assert not get(kubectl, "etcdmigration/m")["spec"]["cutover"]
-        report(kubectl, 3)
         read_until(output, "cutover requested")
-        report(kubectl, 4, phase="Copying", cutoverAllowed=False, liftFenceCommand=LIFT_COMMAND)
+        assert get(kubectl, "etcdmigration/m")["spec"]["confirm"] == "second"
+        report(kubectl, 3, phase="Copying", cutoverID="second", liftFenceCommand=LIFT_COMMAND)
         read_until(output, LIFT_COMMAND)
-        report(kubectl, 4, phase="Completed", cutoverAllowed=False, liftFenceCommand=None)
+        report(kubectl, 3, phase="Completed", cutoverID="second", liftFenceCommand=None)
         rest = output.read()
     assert "Do not lift" in rest
     assert "kubectl delete etcdmigration m" in rest
@@ -126,10 +124,10 @@ def test_cutover_needs_confirmation_and_is_retried_after_a_cancellation(plugin: 
 @pytest.mark.usefixtures("migration")
 def test_cancel_waits_for_the_cancellation(plugin: Plugin, kubectl: Kubectl) -> None:
     plugin.run("migrate", "cutover", "m", "--yes", "--no-wait")
-    report(kubectl, 2, phase="Restoring", cutoverAllowed=False, liftFenceCommand=LIFT_COMMAND)
+    report(kubectl, 2, phase="Restoring", liftFenceCommand=LIFT_COMMAND)
     with running(plugin, "migrate", "cancel", "m", "--timeout", "1m") as output:
         assert LIFT_COMMAND in read_until(output, "Waiting for the operator")
-        assert not get(kubectl, "etcdmigration/m")["spec"]["cutover"]
+        assert "confirm" not in get(kubectl, "etcdmigration/m")["spec"]
         report(kubectl, 3, phase="Canceled", message="The source accepts writes.")
         assert output.read().endswith("Canceled: The source accepts writes.\n")
 

@@ -114,7 +114,7 @@ def observation(
         names=NAMES,
         objects=_objects(applied),
         answers={member: answer(applied, member) for member in applied.members},
-        fresh_directory_id=FRESH_BOOTSTRAP_ID,
+        fresh_id=FRESH_BOOTSTRAP_ID,
         fresh_login=LOGIN,
     )
 
@@ -127,7 +127,7 @@ def uninitialized(*, members: int = 3, **spec: Any) -> Observation:
         cluster=cluster,
         names=NAMES,
         objects=Objects(),
-        fresh_directory_id=FRESH_BOOTSTRAP_ID,
+        fresh_id=FRESH_BOOTSTRAP_ID,
         fresh_login=LOGIN,
     )
 

@@ -47,7 +47,7 @@ def lost_quorum_status(last_member: str = "NoLeader") -> Manifest:
     return {
         "phase": "QuorumLost",
         "message": "The quorum is lost.",
-        "quorumLost": {"since": days(0)},
+        "quorumLost": {"id": "loss", "since": days(0)},
         "members": [{"name": f"a-{index}", "healthy": False, "reason": reason} for index, reason in enumerate(reasons)],
         "conditions": [condition("Available", "QuorumLost", "The quorum is lost.")],
     }
@@ -77,7 +77,7 @@ def ready_migration_status() -> Manifest:
         "message": "The checks passed.",
         "source": {**source, "leases": 2, "authEnabled": False, "checkedAt": days(0)},
         "estimatedDowntime": "25s",
-        "cutoverAllowed": True,
+        "cutoverID": "first",
     }
 
 

@@ -118,11 +118,12 @@ class EtcdMigrationSpec(ApiModel):
     """A kubeadm control plane whose API servers switch from the source to the target. The operator creates an
     ApiServerBinding with the name of this EtcdMigration. Immutable during and after a cutover.
     """
-    cutover: bool = False
-    """Change to true to start the cutover, which stops all writes to the source, copies its data, and lets the target
-    accept writes. Change back to false to cancel, which is possible until the phase is Switching.
+    confirm: Annotated[str, Field(max_length=64)] | None = None
+    """Set to status.cutoverID to start the cutover, which stops all writes to the source, copies its data, and lets the
+    target accept writes. Remove it to cancel, which is possible until the phase is Switching.
 
-    An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot cause an outage.
+    An ID works once, so a reapplied manifest cannot cause an outage. If the cutover has not started within 5 minutes,
+    it is canceled.
     """
     fence_timeout: Annotated[Duration, duration_between("30s", "24h", "10m")] = Duration("10m")
     """Maximum time from the phase Copying, which blocks writes to the source, to the phase Switching. When it expires,
@@ -234,10 +235,8 @@ class EtcdMigrationStatus(ResourceStatus):
     """Problems that prevent a cutover."""
     warnings: _Findings = ()
     """Risks to review before a cutover. They do not prevent it."""
-    cutover_allowed: bool | None = None
-    """Whether the operator has seen spec.cutover set to false since the object's creation or its last cutover. Only
-    then does setting spec.cutover to true start a cutover.
-    """
+    cutover_id: Annotated[ShortText | None, Field(alias="cutoverID")] = None
+    """Value for spec.confirm. It is new after each canceled cutover."""
     attempt: Attempt | None = None
     """The record of the current or most recent cutover."""
     fenced_at: Time | None = None
@@ -267,7 +266,7 @@ class EtcdMigrationStatus(ResourceStatus):
 class EtcdMigration(CustomResource):
     """EtcdMigration moves the data of a running etcd cluster into an empty EtcdCluster.
 
-    It only checks the source until you set spec.cutover to true. Deleting it during a cutover cancels the cutover,
+    It only checks the source until you set spec.confirm. Deleting it during a cutover cancels the cutover,
     unless the phase is Switching. Deleting a completed migration changes neither the source nor the target.
     """
 
@@ -299,7 +298,7 @@ class EtcdMigration(CustomResource):
         # While a cutover is being canceled, a corrected address or Secret may be needed to lift the fence.
         Rule(
             f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES)} || self.spec.source == oldSelf.spec.source",
-            "is immutable during and after a cutover. To cancel a cutover, set spec.cutover to false",
+            "is immutable during and after a cutover. To cancel a cutover, remove spec.confirm",
             field_path=".spec.source",
         ),
         Rule(
@@ -310,9 +309,10 @@ class EtcdMigration(CustomResource):
             field_path=".spec.kubeadm",
         ),
         Rule(
-            f"{_is_not_in(*COMMITTED_PHASES)} || self.spec.cutover || !oldSelf.spec.cutover",
-            "cannot return to false: the target may already have accepted writes that the source does not have",
-            field_path=".spec.cutover",
+            f"{_is_not_in(*COMMITTED_PHASES)} || !has(oldSelf.spec.confirm)"
+            " || has(self.spec.confirm) && self.spec.confirm == oldSelf.spec.confirm",
+            "cannot be withdrawn: the target may already have accepted writes that the source does not have",
+            field_path=".spec.confirm",
         ),
     )
 

@@ -136,7 +136,8 @@ def cut_over(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
     verb = "unchanged"
     if not migrations.is_cutover_requested(migration):
         migration = _prepare_cutover(kubectl, manifest, options)
-        manifest = changes.patch(kubectl, migration, {"spec": {"cutover": True}}, dry_run=options.dry_run)
+        request = {"spec": {"confirm": migration.status.cutover_id}}
+        manifest = changes.patch(kubectl, migration, request, dry_run=options.dry_run)
         verb = "cutover requested"
     if not options.dry_run and migration.status.phase not in COMMITTED_PHASES:
         scope = kubectl.scope(migration.metadata.namespace)
@@ -153,7 +154,7 @@ def cut_over(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
 
 
 def _prepare_cutover(kubectl: Kubectl, manifest: Manifest, options: ChangeOptions) -> EtcdMigration:
-    """Ask for confirmation, and return the migration in a state in which setting spec.cutover starts a cutover."""
+    """Ask for confirmation, and return the migration with the ID that the user has confirmed."""
     outcome = "No cutover was requested."
     wait = partial(changes.wait, kubectl, EtcdMigration, seconds=options.timeout_seconds, outcome=outcome)
     migration = objects.parse(EtcdMigration, manifest)
@@ -170,11 +171,9 @@ def _prepare_cutover(kubectl: Kubectl, manifest: Manifest, options: ChangeOption
     latest = objects.get(kubectl, EtcdMigration, name)
     if (latest.metadata.uid, latest.spec) != (migration.metadata.uid, migration.spec):
         raise CommandError(f"Nothing was changed, because EtcdMigration {name} was edited. Run the command again.")
-    if options.dry_run or latest.status.cutover_allowed:
-        return latest
-    # The operator starts a cutover only if it has seen spec.cutover set to false before it becomes true.
-    reset = changes.patch(kubectl, latest, {"spec": {"cutover": False}})
-    return objects.parse(EtcdMigration, wait(reset, migrations.reset_progress))
+    if latest.status.cutover_id != migration.status.cutover_id:
+        raise CommandError(f"Nothing was changed, because EtcdMigration {name} had another cutover. Check its status.")
+    return latest
 
 
 class _CutoverObserver:
@@ -200,10 +199,10 @@ class _CutoverObserver:
 def cancel_cutover(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
     migration = objects.get(kubectl, EtcdMigration, name)
     migrations.check_cancelable(migration)
-    result = changes.patch(kubectl, migration, {"spec": {"cutover": False}}, dry_run=options.dry_run)
+    result = changes.patch(kubectl, migration, {"spec": {"confirm": None}}, dry_run=options.dry_run)
     if migration.status.lift_fence_command and not options.dry_run:
         terminal.note(f"# {LIFT_FENCE_PURPOSE}.\n{migration.status.lift_fence_command}")
-    verb = "cancellation requested" if migration.spec.cutover else "unchanged"
+    verb = "cancellation requested" if migration.spec.confirm else "unchanged"
     changes.finish(kubectl, EtcdMigration, result, options, verb=verb, check=migrations.cancel_progress)
 
 

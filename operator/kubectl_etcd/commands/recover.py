@@ -5,9 +5,9 @@ from functools import partial
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.recovery import QuorumLost
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
+from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.cluster.members import member_reports
 from kubectl_etcd.commands import changes
@@ -17,11 +17,13 @@ from kubectl_etcd.model.arguments import ChangeOptions
 from kubectl_etcd.model.members import advised_recovery, newest_member
 from kubectl_etcd.model.progress import OperationError, Progress, recovery_progress
 
+_NO_REQUEST = {"spec": {"recovery": {"forceFrom": None, "confirm": None, "acceptDataLoss": None}}}
+
 
 def recover_quorum(
     kubectl: Kubectl, name: str, options: ChangeOptions, *, member: str | None, accept_data_loss: bool
 ) -> None:
-    cluster = changes.get_active_cluster(kubectl, name)
+    cluster = _get_cluster_with_current_id(kubectl, name, options)
     loss = _open_loss(cluster)
     members = [entry.name for entry in cluster.status.members]
     if member and member not in members:
@@ -43,36 +45,47 @@ def recover_quorum(
     effects = consequences.of_recovery(cluster, source, revisions, accept_data_loss=accept_data_loss)
     changes.confirm(kubectl, cluster, effects, options)
 
-    earlier = cluster.spec.recovery
-    if (earlier.force_from or earlier.accept_data_loss) and not options.dry_run:
-        # An earlier request may predate the loss or have expired. The operator accepts the same values again only after
-        # it has seen them removed.
-        cleared = changes.patch(kubectl, cluster, _request(None))
-        removed = Progress("The earlier request was removed.", done=True)
-        changes.wait(kubectl, EtcdCluster, cleared, lambda _: removed, options.timeout_seconds)
     # The confirmation applies only to the quorum loss that was shown to the user.
-    if _open_loss(changes.get_active_cluster(kubectl, name)).since != loss.since:
-        raise CommandError("The quorum returned and was lost again. Check the status, then run the command again.")
+    if _open_loss(changes.get_active_cluster(kubectl, name)).id != loss.id:
+        raise CommandError(
+            "Nothing was changed, because the quorum was lost again, or an earlier request has ended. "
+            "Check the status, then run the command again."
+        )
 
-    request = _request(source, accept_data_loss=accept_data_loss)
+    acceptance = loss.id if accept_data_loss else None
+    request = {"spec": {"recovery": {"forceFrom": source, "confirm": loss.id, "acceptDataLoss": acceptance}}}
     result = changes.patch(kubectl, cluster, request, dry_run=options.dry_run)
     check = partial(recovery_progress, loss.since)
     try:
         changes.finish(kubectl, EtcdCluster, result, options, verb="recovery requested", check=check)
     except OperationError as error:
         # Remove the request. Otherwise, the recovery could start unattended once the cause of the rejection is gone.
-        changes.patch(kubectl, cluster, _request(None))
-        advice = "To set acceptDataLoss, pass --accept-data-loss." if "acceptDataLoss" in str(error) else ""
-        raise CommandError(sentences(str(error), "The request was removed.", advice)) from None
+        changes.patch(kubectl, cluster, _NO_REQUEST)
+        # That retires the ID, so the operator's advice to repeat it no longer applies.
+        message = str(error).replace(f"set spec.recovery.acceptDataLoss to {loss.id}", "pass --accept-data-loss")
+        raise CommandError(sentences(message, "The request was removed.")) from None
     if options.dry_run:
         return
     if options.wait:
-        changes.patch(kubectl, cluster, _request(None))
+        changes.patch(kubectl, cluster, _NO_REQUEST)
     else:
         terminal.note(
             "The operator can still reject the request. Use kubectl etcd status to check the result, "
-            "then remove forceFrom and acceptDataLoss from spec.recovery."
+            "then remove forceFrom, confirm and acceptDataLoss from spec.recovery."
         )
+
+
+def _get_cluster_with_current_id(kubectl: Kubectl, name: str, options: ChangeOptions) -> EtcdCluster:
+    """Read the cluster. If a request was just withdrawn, wait until the operator has replaced its ID."""
+    cluster = changes.get_active_cluster(kubectl, name)
+    loss = cluster.status.quorum_lost
+    if loss is None or loss.expires_at is None or cluster.spec.recovery.confirms(loss.id):
+        return cluster
+    manifest = objects.get_manifest(kubectl, EtcdCluster, name)
+    done = Progress("The earlier request was withdrawn.", done=True)
+    outcome = "No recovery was requested."
+    changes.wait(kubectl, EtcdCluster, manifest, lambda _: done, options.timeout_seconds, after_timeout=outcome)
+    return changes.get_active_cluster(kubectl, name)
 
 
 def _open_loss(cluster: EtcdCluster) -> QuorumLost:
@@ -82,7 +95,3 @@ def _open_loss(cluster: EtcdCluster) -> QuorumLost:
     if cluster.status.quorum_lost is None:
         raise CommandError(f"EtcdCluster {name} reports no loss of quorum. Use kubectl etcd status to see its state.")
     return cluster.status.quorum_lost
-
-
-def _request(source: str | None, *, accept_data_loss: bool = False) -> Manifest:
-    return {"spec": {"recovery": {"forceFrom": source, "acceptDataLoss": accept_data_loss}}}

@@ -80,7 +80,7 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
     if restore.is_for_migration:
         raise CommandError(
             f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
-            "cluster empty. To cancel an unfinished migration, set its spec.cutover to false."
+            "cluster empty. To cancel an unfinished migration, remove its spec.confirm."
         )
     changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
     if restore.spec.rollback and restore.status.phase in FINISHED_RESTORE_PHASES and not options.dry_run:

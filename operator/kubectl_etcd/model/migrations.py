@@ -58,13 +58,8 @@ def is_current(migration: EtcdMigration) -> bool:
 
 
 def is_cutover_requested(migration: EtcdMigration) -> bool:
-    """Whether a cutover is running, has completed, or will start without another request.
-
-    spec.cutover alone is not enough: the operator ignores true unless it has seen false since the last cutover.
-    """
-    status = migration.status
-    is_accepted = bool(status.cutover_allowed) or status.phase in (*CANCELABLE_PHASES, *COMMITTED_PHASES)
-    return migration.spec.cutover and is_accepted
+    """Whether a cutover is running, has completed, or will start without another request."""
+    return migration.spec.confirm is not None and migration.spec.confirm == migration.status.cutover_id
 
 
 def _describe(migration: EtcdMigration) -> str:
@@ -90,14 +85,6 @@ def check_not_blocked(migration: EtcdMigration) -> None:
         raise OperationError(sentences(f"EtcdMigration {migration.metadata.name} is blocked.", *causes))
 
 
-def reset_progress(migration: EtcdMigration) -> Progress:
-    """Wait until the operator has seen spec.cutover set to false, so that setting it to true starts a cutover."""
-    check_not_blocked(migration)
-    status = migration.status
-    is_ready = bool(status.cutover_allowed) and status.phase in ("ReadyForCutover", "Canceled")
-    return Progress("The cutover can start again." if is_ready else _describe(migration), done=is_ready)
-
-
 def cutover_progress(before: EtcdMigration, migration: EtcdMigration) -> Progress:
     """Wait until the cutover has completed.
 
@@ -111,13 +98,10 @@ def cutover_progress(before: EtcdMigration, migration: EtcdMigration) -> Progres
             status.attempt.cancellation.message if status.attempt and status.attempt.cancellation else status.message
         )
         raise OperationError(sentences("The cutover was canceled.", cause, "To try again, run this command again."))
-    if not migration.spec.cutover and status.phase not in ("Canceling", *COMMITTED_PHASES):
-        raise OperationError(
-            "Someone has set spec.cutover back to false. Check whether a GitOps tool manages the field."
-        )
-    if status.phase == "Blocked":
-        advice = "The request remains active. To withdraw it, use kubectl etcd migrate cancel."
-        raise OperationError(sentences("The cutover has not started.", status.message, advice))
+    if status.phase not in ("Canceling", *COMMITTED_PHASES) and not is_cutover_requested(migration):
+        if migration.spec.confirm == before.status.cutover_id:
+            raise OperationError(sentences("The cutover has not started, because its ID has changed.", status.message))
+        raise OperationError("Someone has changed spec.confirm. Check whether a GitOps tool manages the field.")
     if status.phase == "Canceled":
         return WAITING_FOR_OPERATOR
     return Progress(_describe(migration), done=status.phase == "Completed")
@@ -135,10 +119,8 @@ def check_cancelable(migration: EtcdMigration) -> None:
 
 def cancel_progress(migration: EtcdMigration) -> Progress:
     check_cancelable(migration)
-    if migration.spec.cutover:
-        raise OperationError(
-            "Someone has set spec.cutover back to true. Check whether a GitOps tool manages the field."
-        )
+    if is_cutover_requested(migration):
+        raise OperationError("Someone has set spec.confirm again. Check whether a GitOps tool manages the field.")
     return Progress(_describe(migration), done=migration.status.phase not in (*CANCELABLE_PHASES, "Canceling"))
 
 

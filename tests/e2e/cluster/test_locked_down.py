@@ -122,8 +122,7 @@ def recover_quorum(etcd: Etcd) -> None:
     for member in ("a-1", "a-2"):
         etcd.cluster.delete("persistentvolumeclaims", etcd.namespace, f"data-{member}")
         etcd.kill(member, grace=0)
-    etcd.wait_status(lambda status: "quorumLost" in status, what="the quorum loss is reported")
-    etcd.patch({"spec": {"paused": False, "recovery": {"forceFrom": "a-0", "acceptDataLoss": True}}})
+    etcd.patch({"spec": {"paused": False, "recovery": etcd.recovery_request("a-0", accept_data_loss=True)}})
     etcd.wait_status(
         lambda status: status.get("recovery", {}).get("phase") == "Completed",
         what="recovery",

@@ -174,7 +174,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
         destroy_volumes(etcd, "a-0", "a-1")
         etcd.wait_condition("QuorumLost", "kubectl etcd recover a --member a-2", timeout=60)
         lists = informer.lists
-        etcd.patch({"spec": {"recovery": {"forceFrom": "a-2", "acceptDataLoss": True}}})
+        etcd.patch({"spec": {"recovery": etcd.recovery_request("a-2", accept_data_loss=True)}})
         etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
         Binding(cluster=etcd.cluster, namespace=etcd.namespace).wait_reason("Bound", "2 of 2 instances", timeout=120)
         created = send_request(hosted, "POST", CONFIG_MAPS, metadata={"name": "after"})

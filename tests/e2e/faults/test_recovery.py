@@ -18,11 +18,6 @@ from localcluster.cluster import Cluster as LocalCluster
 pytestmark = pytest.mark.slow
 
 
-def request_recovery(etcd: Etcd, **recovery: Any) -> None:
-    """`kubectl patch` of spec.recovery."""
-    etcd.patch({"spec": {"recovery": recovery}})
-
-
 async def put(key: str, client: EtcdClient, endpoint: Endpoint) -> None:
     """Write one key through one member."""
     await client.put(endpoint, key.encode(), b"yes", timeout=20)
@@ -79,9 +74,9 @@ def test_each_quorum_loss_needs_a_new_request_which_survives_an_operator_crash(e
     wait_crash_loop(etcd, "a-0")
     assert not {"RecoveringQuorum", "AddingMember", "RemovingMember"} & etcd.event_reasons()
 
-    request_recovery(etcd, forceFrom="a-0")
+    etcd.patch({"spec": {"recovery": etcd.recovery_request("a-0")}})
     etcd.wait_condition("RecoveryRejected", "a-0 has no data to recover from")
-    request_recovery(etcd, forceFrom="a-2")
+    etcd.patch({"spec": {"recovery": etcd.recovery_request("a-2")}})
     check_recovered(etcd, "a-2", before, cluster_id)
     etcd.wait_event(
         "RecoveringQuorum", "in spec.recovery.forceFrom. The recovery loses writes after revision", timeout=20
@@ -90,16 +85,12 @@ def test_each_quorum_loss_needs_a_new_request_which_survives_an_operator_crash(e
 
     again = etcd.member_ids()
     destroy_volumes(etcd, "a-0", "a-1")
-    etcd.wait_condition(
-        "RecoveryRejected", "a-2 is ignored because it predates", "remove the field and set it again", timeout=30
-    )
+    etcd.wait_condition("RecoveryRejected", "spec.recovery.confirm is not the current value", timeout=30)
     wait_crash_loop(etcd, "a-0")
     assert etcd.status()["recovery"]["quorumLostAt"] == first["since"]
     assert etcd.stateful_set()["spec"]["replicas"] == 3
-    request_recovery(etcd, forceFrom=None)
-    etcd.wait_status(lambda current: "ignoredForceFrom" not in current["quorumLost"], what="the old request is cleared")
     etcd.delete_events()
-    request_recovery(etcd, forceFrom="a-2")
+    etcd.patch({"spec": {"recovery": etcd.recovery_request("a-2")}})
     etcd.wait_status(
         lambda current: current["recovery"]["quorumLostAt"] != first["since"], what="a second quorum recovery"
     )
@@ -113,7 +104,7 @@ def test_quorum_recovery_compares_logs_of_two_survivors(etcd: Etcd) -> None:
     cluster_id = etcd.status()["clusterID"]
     destroy_volumes(etcd, "a-0", "a-1", "a-2")
     etcd.wait_condition("QuorumLost", "require 3 of 5 voters", "did not reach a-3 or a-4.", timeout=30)
-    request_recovery(etcd, forceFrom="a-3")
+    etcd.patch({"spec": {"recovery": etcd.recovery_request("a-3")}})
     etcd.wait_event("RecoveringQuorum", "the log position of a-", timeout=RECOVERY_TIMEOUT_SECONDS)
     source = etcd.status()["recovery"]["forceFrom"]
     assert source in ("a-3", "a-4")
@@ -177,11 +168,11 @@ def test_recovery_with_unreachable_members_requires_accept_data_loss(
             etcd.kill(member, grace=0)
         etcd.cluster.kubectl("uncordon", next(node for node in uncordoned if node not in nodes.values()))
     etcd.wait_condition("QuorumLost", "a-0", "a-2", timeout=30)
-    request_recovery(etcd, forceFrom="a-1")
+    etcd.patch({"spec": {"recovery": etcd.recovery_request("a-1")}})
     etcd.wait_condition("RecoveryRejected", "a-0 may have newer data but does not respond", "acceptDataLoss")
     with pytest.raises(KubectlError, match="deadline exceeded"):
         etcd.etcdctl("get", "kept", "--command-timeout=2s")
-    request_recovery(etcd, forceFrom="a-1", acceptDataLoss=True)
+    etcd.patch({"spec": {"recovery": etcd.recovery_request("a-1", accept_data_loss=True)}})
     etcd.wait_event("RecoveringQuorum", "a-1 is now the only member", timeout=RECOVERY_TIMEOUT_SECONDS)
     etcd.cluster.kubectl("uncordon", *set(nodes.values()))
     check_recovered(etcd, "a-1", before, cluster_id)

@@ -145,6 +145,12 @@ class Etcd:
         status: Manifest = manifest["status"]
         return status
 
+    def recovery_request(self, member: str, *, accept_data_loss: bool = False) -> Manifest:
+        """Wait until the status reports a quorum loss, and return the `spec.recovery` that confirms it."""
+        status = self.wait_status(lambda current: "quorumLost" in current, what="the quorum loss is reported")
+        loss_id = status["quorumLost"]["id"]
+        return {"forceFrom": member, "confirm": loss_id, "acceptDataLoss": loss_id if accept_data_loss else None}
+
     def wait_phase(self, plural: str, name: str, phase: str, *, timeout: float) -> Manifest:
         """Wait until an object in this namespace has the phase, and return its status. Raises Timeout."""
         manifest = self.cluster.wait_for_one(

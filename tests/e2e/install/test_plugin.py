@@ -121,8 +121,8 @@ def test_maintenance_commands_return_after_their_effect(etcd: Etcd, plugin: Plug
 
 
 def test_suggested_commands_recover_from_quorum_loss(etcd: Etcd, plugin: Plugin, tmp_path: Path) -> None:
-    # The operator ignores this forceFrom, because it predates the loss.
-    etcd.create(recovery={"forceFrom": "a-2"})
+    # The operator ignores this request, because it lacks the ID of the loss.
+    etcd.create(recovery={"forceFrom": "a-2", "confirm": "earlier"})
     plugin.run("ctl", "a", "--member", "a-2", "--", "put", "key", "survives")
     plugin.run("ctl", "a", "--", "user", "add", "root", "--no-password")
     plugin.run("ctl", "a", "--", "auth", "enable")

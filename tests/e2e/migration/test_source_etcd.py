@@ -4,6 +4,7 @@ The steps share one source and one target, because a retry after a cancellation 
 """
 
 import base64
+import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -167,7 +168,7 @@ def test_way_to_lift_the_fence_outlives_the_namespace(etcd: Etcd, local: LocalCl
         Etcd(cluster=cluster, namespace=namespace, name="a").create(members=1)
         with open_migration(cluster, local, namespace=namespace, name="doomed", target="a") as migration:
             migration.start("--endpoints", service, "--user", "root", stdin=f"{ROOT_PASSWORD}\n")
-            patch = ("--type=merge", "-p", '{"spec":{"cutover":true}}')
+            patch = ("--type=merge", "-p", json.dumps({"spec": {"confirm": migration.status()["cutoverID"]}}))
             cluster.kubectl("patch", "etcdmigration", "doomed", "-n", namespace, *patch)
             migration.wait_phase("Restoring")
             cluster.kubectl("delete", "namespace", namespace, timeout=400)

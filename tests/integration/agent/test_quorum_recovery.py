@@ -58,7 +58,9 @@ class Writers:
 async def commit(directory: Path) -> None:
     """Run the recovery pod's init container program on a data directory."""
     pod = recovery_pod(
-        make_applied(), Recovery(quorum_lost_at="", member="a-0", phase="ForcingNewCluster", revision=0), "operator:1"
+        make_applied(),
+        Recovery(quorum_lost_at="", confirmed_id="loss", member="a-0", phase="ForcingNewCluster", revision=0),
+        "operator:1",
     )
     (container,) = pod["spec"]["initContainers"]
     python, *words, data_dir = container["command"]

@@ -66,6 +66,7 @@ def commands(applied: AppliedCluster, volume: Path, operation: str = "rollback")
     if operation == "recovery":
         recovery = Recovery(
             quorum_lost_at="",
+            confirmed_id="loss",
             member=MEMBER_NAME,
             phase="BumpingRevision",
             directory_id="restored",

@@ -25,7 +25,7 @@ def dry_run(kubectl: Kubectl, manifest: Manifest) -> KubectlResult:
 
 def change_in_phase(kubectl: Kubectl, phase: str, spec: Manifest) -> KubectlResult:
     name = f"m-{uuid4().hex[:8]}"
-    kubectl.ok("create", "-f", "-", stdin=migration(name, cutover=True, kubeadm=KUBEADM))
+    kubectl.ok("create", "-f", "-", stdin=migration(name, confirm="id", kubeadm=KUBEADM))
     patch = ("patch", "etcdmigration", name, "--type=merge", "-p")
     kubectl.ok(*patch, json.dumps({"status": {"phase": phase}}), "--subresource=status")
     result = kubectl(*patch, json.dumps({"spec": spec}))
@@ -38,7 +38,7 @@ def test_defaults_start_no_cutover(kubectl: Kubectl) -> None:
     result = dry_run(kubectl, migration(source=source, kubeadm=KUBEADM))
     assert result.returncode == 0, result.stderr
     spec = json.loads(result.stdout)["spec"]
-    assert (spec["cutover"], spec["fenceTimeout"]) == (False, "10m")
+    assert (spec.get("confirm"), spec["fenceTimeout"]) == (None, "10m")
     assert (spec["kubeadm"]["prefix"], spec["kubeadm"]["endpoints"]) == ("/registry", "Proxy")
 
 
@@ -70,7 +70,8 @@ def test_name_must_fit_the_names_of_other_objects(kubectl: Kubectl, name: str) -
         ("Blocked", {"clusterRef": {"name": "b"}}, "spec.clusterRef", "is immutable"),
         ("Copying", OTHER_SOURCE, "spec.source", "is immutable during and after a cutover"),
         ("Canceling", {"kubeadm": None}, "spec.kubeadm", "is immutable during and after a cutover"),
-        ("Switching", {"cutover": False}, "spec.cutover", "cannot return to false"),
+        ("Switching", {"confirm": None}, "spec.confirm", "cannot be withdrawn"),
+        ("Completed", {"confirm": "other"}, "spec.confirm", "cannot be withdrawn"),
     ],
 )
 def test_unsafe_change_is_rejected(kubectl: Kubectl, phase: str, spec: Manifest, field: str, message: str) -> None:
@@ -81,8 +82,9 @@ def test_unsafe_change_is_rejected(kubectl: Kubectl, phase: str, spec: Manifest,
     ("phase", "spec"),
     [
         ("Blocked", {**OTHER_SOURCE, "kubeadm": None}),
-        ("Verifying", {"cutover": False, "fenceTimeout": "1h"}),
+        ("Verifying", {"confirm": None, "fenceTimeout": "1h"}),
         ("Canceling", OTHER_SOURCE),
+        ("Completed", {"fenceTimeout": "1h"}),
     ],
 )
 def test_safe_change_is_accepted(kubectl: Kubectl, phase: str, spec: Manifest) -> None:

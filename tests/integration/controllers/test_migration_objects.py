@@ -26,9 +26,9 @@ def record_writes() -> tuple[list[Manifest], list[Manifest]]:
 
     world.operator.kube.before_write = record
     world.run_to("Verifying")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled()
-    world.set_spec(cutover=True)
+    world.confirm()
     world.assert_completed()
     world.close()
     return list(objects.values()), list(versions.values())

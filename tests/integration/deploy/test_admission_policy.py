@@ -413,8 +413,8 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
             ("EtcdMigration", spec, {"metadata": {"labels": {"team": "a"}}}, {"spec": change})
             for spec, change in (
                 ({"source": SOURCE | {"passwordRef": THEIRS}}, {"source": {"endpoints": ["https://attacker:2379"]}}),
-                ({"source": SOURCE | {"tlsRef": THEIRS}}, {"cutover": True}),
-                ({"kubeadm": {"kubeconfigRef": THEIRS}}, {"cutover": True}),
+                ({"source": SOURCE | {"tlsRef": THEIRS}}, {"confirm": "id"}),
+                ({"kubeadm": {"kubeconfigRef": THEIRS}}, {"confirm": "id"}),
             )
         ),
         (
@@ -473,6 +473,8 @@ async def test_annotation_of_a_migration_cannot_be_removed(
     ("kind", "change"),
     [
         ("EtcdCluster", {"spec": {"recovery": {"forceFrom": "b-0"}}}),
+        ("EtcdCluster", {"spec": {"recovery": {"confirm": "id"}}}),
+        ("EtcdCluster", {"spec": {"recovery": {"acceptDataLoss": "id"}}}),
         ("EtcdCluster", {"spec": {"storage": {"deletionPolicy": "Delete"}}}),
         ("EtcdCluster", {"spec": {"healing": {"oldDataRetention": "0s"}}}),
         ("EtcdCluster", {"metadata": {"annotations": {KEEP_CURRENT_DATA: "1"}}}),

@@ -202,7 +202,7 @@ def test_migration(world: Simulation, health: Health) -> None:
     assert health(kind, MIGRATION) == DEGRADED
     world.source.is_reachable = True
     world.run_until(lambda: world.phase(kind, MIGRATION) == "ReadyForCutover")
-    world.user.edit(kind, MIGRATION, cutover=True)
+    world.user.confirm_cutover()
     world.run_until(lambda: world.source.fences)
     assert health(kind, MIGRATION) == PROGRESSING
     world.run_until(lambda: world.phase(kind, MIGRATION) == "Completed")

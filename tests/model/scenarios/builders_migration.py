@@ -20,6 +20,6 @@ def checked_migration(*, members: int = 1, tls: bool = False, **fields: Any) -> 
 def migration_in(phase: str, **fields: Any) -> MigrationWorld:
     """Return a world whose migration has just recorded the phase. The arguments are those of `checked_migration`."""
     world = checked_migration(**fields)
-    world.set_spec(cutover=True)
+    world.confirm()
     world.run_to(phase)
     return world

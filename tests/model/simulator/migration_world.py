@@ -59,9 +59,12 @@ class MigrationWorld(World):
         self.store.create({"apiVersion": API_VERSION, "kind": "EtcdMigration", "metadata": metadata, "spec": spec})
 
     def set_spec(self, **fields: Any) -> None:
-        owned: Manifest = {"f:spec": {f"f:{name}": {} for name in fields}}
-        entry = {"manager": "kubectl-patch", "time": timestamp(self.now), "fieldsV1": owned}
-        self.edit("EtcdMigration", "m", {"metadata": {"managedFields": [entry]}, "spec": fields})
+        self.edit("EtcdMigration", "m", {"spec": fields})
+
+    def confirm(self) -> None:
+        """Request the cutover with the ID in the status."""
+        assert self.status.cutover_id is not None
+        self.set_spec(confirm=self.status.cutover_id)
 
     @property
     def migration(self) -> Manifest | None:

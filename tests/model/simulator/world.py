@@ -24,7 +24,7 @@ from etcd_operator.core.kube.names import (
     Manifest,
     proxy_selector,
 )
-from model.simulator.advice import messages_of, names_next_step
+from model.simulator.advice import messages_of, names_next_step, recovery_request
 from model.simulator.etcd import Data, Etcd, Volume
 from model.simulator.kubernetes import Controllers, is_in_memory, tmpfs_of
 from model.simulator.membership import Change, History, RaftMembership
@@ -605,6 +605,12 @@ class World:
         """Set JSON fields in the cluster record of the ConfigMap or StatefulSet. None removes a field."""
         value = edited_record(self.store.get(kind, name), **changes)
         self.store.patch(kind, name, {"metadata": {"annotations": {CLUSTER_RECORD: value}}})
+
+    def recovery_request(self, member: str, *, accept_data_loss: bool = False) -> Manifest:
+        """Return the `spec.recovery` that confirms the quorum loss in the status."""
+        request = recovery_request(self.cluster, member, accept_data_loss=accept_data_loss)
+        assert request["confirm"], "the status reports no quorum loss"
+        return request
 
     def recovery(self) -> str:
         """Return the phase of the quorum recovery in the ConfigMap's record, or "" if it is absent."""

@@ -46,7 +46,7 @@ RESTORE = PendingRestore(
     id="r", request_hash="h", phase="Staging", since="", directory_id="d", members=("a-0",), source="s"
 )
 RESTORED = LastRestore(id="r", phase="Completed", since="", version="3.7.3")
-RECOVERY = Recovery(quorum_lost_at="then", member="a-0", phase="Stopping", directory_id="d")
+RECOVERY = Recovery(quorum_lost_at="then", confirmed_id="loss", member="a-0", phase="Stopping", directory_id="d")
 TARGET = staging_pod.StagingTarget(member="a-0", node="", image="i", marker="m")
 RESOURCES = {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"cpu": "200m", "memory": "200Mi"}}
 TOLERATIONS = [{"key": "dedicated", "operator": "Exists"}]

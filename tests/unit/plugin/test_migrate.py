@@ -19,14 +19,14 @@ from kubectl_etcd.model.progress import WAITING_FOR_OPERATOR, OperationError
 from kubectl_etcd.model.status_view import cluster_view
 from support.plugin import NOW, attempt, cluster, condition, migration
 
-REQUESTED = {"cutover": True}
+REQUESTED = {"confirm": "first"}
 KUBEADM = {"kubeadm": {"kubeconfigRef": {"name": "m-kubeconfig"}}}
 FILE = Path("file")
 
 
 def canceled(id_: str) -> EtcdMigration:
     return migration(
-        REQUESTED, phase="Canceled", cutoverAllowed=False, attempt=attempt(id_, cancellation="Time is up.")
+        REQUESTED, phase="Canceled", cutoverID=f"after-{id_}", attempt=attempt(id_, cancellation="Time is up.")
     )
 
 
@@ -75,10 +75,10 @@ def test_unusable_key_file_is_rejected(tmp_path: Path, content: str | None, text
     [
         ({}, {}, False),
         (REQUESTED, {}, True),
-        (REQUESTED, {"cutoverAllowed": False}, False),
-        (REQUESTED, {"cutoverAllowed": False, "phase": "Copying"}, True),
-        (REQUESTED, {"cutoverAllowed": False, "phase": "Completed"}, True),
-        (REQUESTED, {"cutoverAllowed": False, "phase": "Canceled"}, False),
+        (REQUESTED, {"cutoverID": "second"}, False),
+        (REQUESTED, {"phase": "Copying"}, True),
+        (REQUESTED, {"phase": "Completed"}, True),
+        (REQUESTED, {"cutoverID": "second", "phase": "Canceled"}, False),
     ],
 )
 def test_only_an_accepted_request_counts_as_a_cutover(spec: Manifest, status: Manifest, expected: bool) -> None:
@@ -86,7 +86,8 @@ def test_only_an_accepted_request_counts_as_a_cutover(spec: Manifest, status: Ma
 
 
 def test_retry_ignores_the_previous_cancellation_and_reports_its_own() -> None:
-    assert migrations.cutover_progress(canceled("1"), canceled("1")) == WAITING_FOR_OPERATOR
+    retried = canceled("1").model_copy(update={"spec": migration({"confirm": "after-1"}).spec})
+    assert migrations.cutover_progress(canceled("1"), retried) == WAITING_FOR_OPERATOR
     with pytest.raises(OperationError, match=r"canceled\. Time is up\."):
         migrations.cutover_progress(canceled("1"), canceled("2"))
 
@@ -97,8 +98,8 @@ def test_cutover_ends_only_when_it_is_completed(phase: str) -> None:
 
 
 def test_cutover_that_cannot_start_does_not_wait() -> None:
-    with pytest.raises(OperationError, match="request remains active"):
-        migrations.cutover_progress(migration(), migration(REQUESTED, phase="Blocked"))
+    with pytest.raises(OperationError, match="its ID has changed"):
+        migrations.cutover_progress(migration(), migration(REQUESTED, cutoverID="second"))
     with pytest.raises(OperationError, match="GitOps"):
         migrations.cutover_progress(migration(), migration())
 

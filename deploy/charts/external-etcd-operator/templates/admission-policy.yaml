@@ -88,7 +88,7 @@ spec:
       variables.spec.?target.?kubeadm.hasValue() && variables.spec != variables.oldSpec
       ? [variables.spec.target.kubeadm] : []
   # Any change of a migration is checked in full. A new endpoint would receive the existing credentials, and
-  # spec.cutover uses them to stop the source and to reconfigure the control plane.
+  # spec.confirm uses them to stop the source and to reconfigure the control plane.
   - name: migrations
     expression: "variables.kind == 'EtcdMigration' && variables.spec != variables.oldSpec ? [variables.spec] : []"
   - name: podFields
@@ -153,6 +153,8 @@ spec:
   - name: discardsData
     expression: >-
       size({{ include $changed (list "cluster" "recovery.forceFrom") }}) > 0
+      || size({{ include $changed (list "cluster" "recovery.confirm") }}) > 0
+      || size({{ include $changed (list "cluster" "recovery.acceptDataLoss") }}) > 0
       || {{ include $changed (list "cluster" "storage.deletionPolicy") }}.exists(policy, policy != 'Retain')
       || {{ include $changed (list "cluster" "healing.oldDataRetention") }}.exists(period, period != 'Forever'
       && (period != '168h' || oldObject != null))

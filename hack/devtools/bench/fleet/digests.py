@@ -45,7 +45,7 @@ def observe(cluster: kube.Cluster, namespace: str, name: str) -> Observation:
             claims=Claim.by_name(read("persistentvolumeclaims", "PersistentVolumeClaim")),
         ),
         operator_namespace=OPERATOR,
-        fresh_directory_id="",
+        fresh_id="",
         fresh_login=proxy.Login("", ""),
     )
 

@@ -52,4 +52,5 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
         fields = ("defragmentation.minUnusedPercent", "defragmentation.minUnusedSize", "defragmentation.window")
         yield _NO_DEFRAGMENTATION, fields
     if spec.recovery.force_from is None:
-        yield "spec.recovery.forceFrom is not set", ("recovery.acceptDataLoss", "recovery.skipRevisionBump")
+        fields = ("recovery.confirm", "recovery.acceptDataLoss", "recovery.skipRevisionBump")
+        yield "spec.recovery.forceFrom is not set", fields

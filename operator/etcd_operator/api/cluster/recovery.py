@@ -84,19 +84,20 @@ class RecoverySpec(ApiModel):
         ]
         | None
     ) = None
-    """Name of the member to recover the cluster from. Recovery runs once, for the loss in status.quorumLost.
+    """Name of the member to recover the cluster from. The recovery starts when you also set confirm.
 
     Acknowledged writes that reached no surviving member are lost permanently. Check the revision in the Available
     condition first. The operator stops all members and forms a single-member cluster from this member, or from another
     survivor with a more recent log. The others rejoin with empty data directories, and their old data is retained.
-
-    The field takes effect only if you set it after status.quorumLost appears, and expires if the recovery has not
-    started 10 minutes later. To renew it, or for a later loss, remove it and set it again.
     """
-    accept_data_loss: bool = False
-    """Recover from the forceFrom member even if another member has newer writes, or cannot be checked for them.
+    confirm: Annotated[str, Field(max_length=64)] | None = None
+    """Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
-    Like forceFrom, it must be set after status.quorumLost appears.
+    An ID works once. If the recovery has not started within 10 minutes, the request expires, and the ID changes.
+    """
+    accept_data_loss: Annotated[str, Field(max_length=64)] | None = None
+    """Set to status.quorumLost.id to recover from the forceFrom member even if another member has newer writes, or
+    cannot be checked for them.
     """
     skip_revision_bump: bool = False
     """Finish forceFrom without the revision bump, which needs free space for two copies of the database.
@@ -104,20 +105,22 @@ class RecoverySpec(ApiModel):
     Revisions can then go backwards. Restart all kube-apiservers and other clients that cache or watch keys.
     """
 
+    def confirms(self, loss_id: str) -> bool:
+        """Whether these fields request a recovery with this value of `status.quorumLost.id`."""
+        return self.force_from is not None and self.confirm == loss_id
+
 
 class QuorumLost(ApiModel):
     """An ongoing loss of quorum."""
 
+    id: ShortText
+    """Value for spec.recovery.confirm. It is new for each loss, and after a request has expired or was withdrawn."""
     since: Time
-    """Time when the loss was first observed. It also identifies the loss."""
+    """Time when the loss was first observed."""
     members: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Members that were down when the loss was first observed."""
-    ignored_force_from: ShortText | None = None
-    """Value of spec.recovery.forceFrom that predates the loss or has expired. It does not trigger a recovery."""
-    ignored_accept_data_loss: bool | None = None
-    """Whether spec.recovery.acceptDataLoss predates the loss or has expired. No recovery starts until it is unset."""
-    request_expires_at: Time | None = None
-    """Time when spec.recovery.forceFrom expires, unless the recovery has started."""
+    expires_at: Time | None = None
+    """Time when the request in spec.recovery expires, unless the recovery has started."""
 
 
 class RecoveryStatus(ApiModel):
@@ -126,7 +129,7 @@ class RecoveryStatus(ApiModel):
     force_from: ShortText
     """Member that the cluster is recovered from. If several survived, the one with the most recent log."""
     quorum_lost_at: Time
-    """The status.quorumLost.since value of the loss. spec.recovery.forceFrom does not apply to this loss again."""
+    """The status.quorumLost.since value of the loss."""
     phase: Literal["Stopping", "ForcingNewCluster", "BumpingRevision", "Switching", "Completed"]
     """Phase of the recovery.
 

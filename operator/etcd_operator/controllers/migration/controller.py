@@ -16,6 +16,7 @@ from etcd_operator.controllers.migration.resources import attempt_name
 from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.controllers.migration.status import build_status, status_events
 from etcd_operator.core.backoff import Backoff
+from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import MIGRATION_FINALIZER, Manifest
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -39,6 +40,8 @@ class MigrationMemory(Memory):
     #: See `Observation.unfinished_at`. After an operator restart, the age of a verification result is measured from the
     #: creation of its pod instead.
     unfinished_at: dict[str, datetime] = field(default_factory=dict)
+    #: See `Observation.unconfirmed`.
+    unconfirmed: Unconfirmed | None = None
 
 
 class EtcdMigrationController(BaseController[MigrationMemory]):
@@ -56,10 +59,10 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         return await self.sync(memory, raw)  # The rules cancel or finish a cutover before they remove the finalizer.
 
     async def sync_cached(self, memory: MigrationMemory, raw: Manifest) -> Result | None:
-        """Skip a migration that has ended and has nothing left to clean up."""
+        """Skip a migration that has completed and has nothing left to clean up."""
         migration = EtcdMigration.model_validate(raw)
         metadata, status = migration.metadata, migration.status
-        has_ended = status.phase in self.final_phases and status.observed_generation == metadata.generation
+        has_ended = status.phase == "Completed" and status.observed_generation == metadata.generation
         if not has_ended or MIGRATION_FINALIZER in metadata.finalizers:
             return None
         if await self._cache.list(PODS, metadata.namespace, labels={MIGRATION_LABEL: metadata.name}):
@@ -71,6 +74,7 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
         # The dependencies come first, so that a change during the reads causes another reconcile.
         self._set_dependencies(memory, *_dependency_keys(EtcdMigration.model_validate(raw)))
         observed = _with_pod_history(memory, await self._observer.observe(raw))
+        observed = replace(observed, unconfirmed=memory.unconfirmed)
         plan = plan_migration(observed)
         executor = MigrationExecutor(
             context=self._context, raw=raw, failed_writes=memory.failed_writes, observed=observed
@@ -89,6 +93,8 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
                 log.error("migration.fence_left", record=f"{observed.record.namespace}/{observed.record.name}")
             return Result(requeue_after=0.0)  # A status write would conflict with that patch.
         status = build_status(observed, plan)
+        if status.cutover_id and status.cutover_id != observed.migration.spec.confirm:
+            memory.unconfirmed = Unconfirmed(id=status.cutover_id, at=observed.at)
         await self._update_status(memory.key, observed, status)
         return self._next_run(memory, plan, status, has_errors=bool(failures))
 
@@ -121,8 +127,9 @@ class EtcdMigrationController(BaseController[MigrationMemory]):
             return Result(requeue_after=delay, priority=Priority.URGENT, are_events_urgent=True)
         if delay is not None:
             return Result(requeue_after=delay)
-        if not has_errors and (memory.terminating or status.phase in self.final_phases):
+        if not has_errors and (memory.terminating or status.phase == "Completed"):
             return Result()
+        # A canceled migration is polled too, because the age of the next confirmation counts from the last read.
         return self._retry_blocked(memory, PREFLIGHT_POLL_SECONDS)
 
 

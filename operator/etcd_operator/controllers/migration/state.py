@@ -12,6 +12,7 @@ from etcd_operator.api.migration import Attempt, EtcdMigration, EtcdMigrationSta
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.migration.resources import Builder, attempt_name, restore_spec
 from etcd_operator.core.backup.restore_history import request_key
+from etcd_operator.core.confirmation import Unconfirmed, is_issued_for, new_confirmation_id
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import Alarm, Endpoint, hex_id
 from etcd_operator.core.helper.pod import Purpose, task_of
@@ -53,8 +54,10 @@ class Observation:
     at: datetime
     #: Image for the helper pods. Empty if unknown.
     image: str = ""
-    #: A random value for the ID of a new attempt or the name of a new pod.
+    #: A random value for a new ID or the name of a new pod.
     fresh_id: str = ""
+    #: When this process last saw `status.cutoverID` without a confirmation.
+    unconfirmed: Unconfirmed | None = None
     #: None if the target does not exist, or is being deleted before the cutover has started.
     cluster: EtcdCluster | None = None
     #: None if no member answered. `target_error` then gives the cause.
@@ -104,6 +107,21 @@ class Observation:
     @property
     def status(self) -> EtcdMigrationStatus:
         return self.migration.status
+
+    @property
+    def cutover_id(self) -> str | None:
+        """The value of `status.cutoverID`, unless it was copied from another object."""
+        shown = self.status.cutover_id
+        return shown if shown and is_issued_for(self.migration.metadata, shown) else None
+
+    @property
+    def new_cutover_id(self) -> str:
+        return new_confirmation_id(self.migration.metadata, self.fresh_id)
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the spec requests the current or the next cutover."""
+        return self.cutover_id is not None and self.migration.spec.confirm == self.cutover_id
 
     @property
     def builder(self) -> Builder:

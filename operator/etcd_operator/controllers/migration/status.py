@@ -61,7 +61,9 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
         case "ReadyForCutover":
             yield f"The checks passed. A cutover stops all writes for an estimated {status.estimated_downtime}."
             yield "Busy nodes and slow volumes extend this time."
-            yield "Review status.warnings, then set spec.cutover to true."
+            if observed.migration.spec.confirm not in (None, status.cutover_id):
+                yield "The value of spec.confirm is not that of status.cutoverID."
+            yield f"Review status.warnings, then {_describe_confirmation(observed, status)}."
         case "Preparing":
             yield "Preparing the cutover. The source still accepts writes."
         case "Copying":
@@ -88,6 +90,12 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
             yield from _describe_cancellation(observed, status)
 
 
+def _describe_confirmation(observed: Observation, status: EtcdMigrationStatus) -> str:
+    metadata = observed.migration.metadata
+    command = f"kubectl etcd migrate cutover {metadata.name} -n {metadata.namespace}"
+    return f"run `{command}`, or set spec.confirm to {status.cutover_id}"
+
+
 def _describe_next_action(observed: Observation) -> str:
     if observed.migration.spec.kubeadm is None:
         return "Move the clients to the target, then stop the source."
@@ -107,7 +115,7 @@ def _describe_cancellation(observed: Observation, status: EtcdMigrationStatus) -
     if status.phase == "Canceled" and observed.cluster is None and attempt.copy_started_at is not None:
         yield "Retained volumes of the target may have a fenced copy. Delete them before you recreate the target."
     if status.phase == "Canceled":
-        yield f"To try again, set spec.cutover to {'true' if status.cutover_allowed else 'false and then to true'}."
+        yield f"To try again, {_describe_confirmation(observed, status)}."
 
 
 def _lasting_problem(status: EtcdMigrationStatus) -> Problem | None:

@@ -419,7 +419,7 @@ def test_recovered_and_adopted_clusters_open_to_clients(world: World) -> None:
     world.lose_claim("a-0")
     world.lose_claim("a-1")
     run_until(world, lambda: world.has_condition_reason("QuorumLost"))
-    world.apply(controlled(WEB, members=3, recovery={"forceFrom": "a-2", "acceptDataLoss": True}))
+    world.apply(controlled(WEB, members=3, recovery=world.recovery_request("a-2", accept_data_loss=True)))
     run_until(world, lambda: not world.damaged)
     world.settle()
     assert status(world)["phase"] == "Enforced"

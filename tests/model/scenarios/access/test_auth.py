@@ -115,7 +115,7 @@ def test_quorum_is_recovered_with_auth_enabled(world: World) -> None:
     world.lose_claim("a-0")
     world.lose_claim("a-1")
     run_until(world, lambda: world.has_condition_reason("QuorumLost"))
-    world.apply(spec(tls=True, recovery={"forceFrom": "a-2", "acceptDataLoss": True}))
+    world.apply(spec(tls=True, recovery=world.recovery_request("a-2", accept_data_loss=True)))
     run_until(world, lambda: not world.damaged)
     world.settle()
     assert world.steady_state_problem() is None

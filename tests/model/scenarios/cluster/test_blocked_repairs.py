@@ -207,7 +207,7 @@ def test_out_of_memory_stays_the_cause_until_the_members_have_a_leader() -> None
     for _ in range(30):
         run(world, 1)
         assert "memory limit" in condition(world, "Available")["message"]
-        assert "forceFrom" not in messages(world)
+        assert "etcd recover" not in messages(world)
 
 
 # --- Quorum recovery
@@ -220,7 +220,7 @@ def test_recovery_stops_no_member_while_its_pod_would_be_rejected() -> None:
     run(world, 20)
     world.operator.kube.denied["create Pod"] = Forbidden(status=403, reason="Forbidden", message="denied by policy")
 
-    world.apply(spec(recovery={"forceFrom": "a-2", "acceptDataLoss": True}))
+    world.apply(spec(recovery=world.recovery_request("a-2", accept_data_loss=True)))
     run(world, 30)
 
     assert "a-2" not in world.deleted_pods

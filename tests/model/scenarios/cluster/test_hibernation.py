@@ -223,8 +223,9 @@ def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
     assert status(world)["phase"] == "QuorumLost"
     assert "set spec.hibernation.force to true" in status(world)["message"]
 
+    request = world.recovery_request("a-2", accept_data_loss=True)
     hibernate(world, force=True)
-    change(world, recovery={"forceFrom": "a-2", "acceptDataLoss": True})
+    change(world, recovery=request)
     world.kubernetes.nodes.unschedulable.clear()
     resume(world)
     assert not world.forced_members
@@ -360,7 +361,7 @@ def test_quorum_recovery_is_possible_after_most_volumes_were_lost(world: World) 
     change(world, hibernation={"enabled": False, "force": False})
     run(world, 20)
     assert status(world)["phase"] == "QuorumLost"
-    change(world, recovery={"forceFrom": "a-2", "acceptDataLoss": True})
+    change(world, recovery=world.recovery_request("a-2", accept_data_loss=True))
     run_to(world, "Ready")
     assert world.forced_members
 

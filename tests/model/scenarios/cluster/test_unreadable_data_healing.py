@@ -65,7 +65,7 @@ def test_recovery_does_not_skip_unreadable_members() -> None:
     world.deny_access("a-0")
     world.deny_access("a-1")
     run_past_grace_period(world)
-    world.apply(spec(3, forceFrom="a-2"))
+    world.apply(spec(3, **world.recovery_request("a-2")))
     run_past_grace_period(world)
     assert not world.forced_members
     assert "a-0 may have newer data" in message_of(world, "Progressing")

@@ -34,7 +34,7 @@ def _delete_in_foreground(world: MigrationWorld) -> None:
 
 #: Each interruption, and the reason for the cancellation. None means that it depends on the phase or cannot be read.
 INTERRUPTIONS: dict[str, tuple[Callable[[MigrationWorld], None], str | None]] = {
-    "cancel": (lambda world: world.set_spec(cutover=False), "Canceled"),
+    "cancel": (lambda world: world.set_spec(confirm=None), "Canceled"),
     "delete": (lambda world: world.delete("EtcdMigration", "m"), None),
     "delete in the foreground": (_delete_in_foreground, None),
     "deadline": (lambda world: world.stop_operator(700), "DeadlineExceeded"),
@@ -60,7 +60,7 @@ def test_cancel_at_any_point_of_the_restore(delay: int) -> None:
     world.reconcile_migration()
     for _ in range(delay):
         world.step_target()
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled("Canceled")
 
 
@@ -68,7 +68,7 @@ def test_cancel_at_any_point_of_the_restore(delay: int) -> None:
 def test_cancellation_survives_a_fault_at_every_write(fault: Fault) -> None:
     world = migration_in("Verifying", kubeadm=KUBEADM)
     world.fault = fault
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled("Canceled")
 
 
@@ -77,7 +77,7 @@ def test_cancellation_survives_a_fault_at_every_write(fault: Fault) -> None:
 def test_cancellation_survives_one_fault_at_any_write(fault: Fault) -> None:
     world = migration_in("Verifying", kubeadm=KUBEADM)
     with sweep_writes(world.operator, fault, key=MIGRATION):
-        world.set_spec(cutover=False)
+        world.set_spec(confirm=None)
         world.assert_canceled("Canceled")
 
 
@@ -89,9 +89,9 @@ def test_second_attempt_after_a_rollback_completes() -> None:
     world.pods.finds_mismatch = False
     world.step(3600)
     assert (world.status.phase, world.reconcile_migration()) == ("Canceled", [])
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_to("ReadyForCutover")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.assert_completed()
     assert first is not None
     assert int(first.fence_id, 16) not in world.source.fences
@@ -119,7 +119,7 @@ def test_lift_is_repeated_until_a_lost_copy_pod_has_stopped() -> None:
     world.step()
     (uid,) = (pod["metadata"]["uid"] for pod in world.pods_named("m-copy"))
     world.pods.stalled.add(uid)
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_until(lambda: world.condition("Degraded") == ("True", "CopyPodStuck"))
     world.pods.run_step(uid)
     assert world.source.fences
@@ -134,7 +134,7 @@ def test_lift_that_started_before_the_copy_pod_stopped_is_not_final() -> None:
     world.step()
     (uid,) = (pod["metadata"]["uid"] for pod in world.pods_named("m-copy"))
     world.pods.stalled.add(uid)
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_until(lambda: any(pod["status"]["phase"] == "Succeeded" for pod in world.pods_named("m-lift")))
     world.pods.run_step(uid)
     world.pods.stalled.clear()
@@ -147,7 +147,7 @@ def test_force_deleted_copy_pod_does_not_fence_the_source_after_the_cancellation
     world.reconcile_migration()
     (pod,) = world.pods_named("m-copy")
     world.store.remove(pod)
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled("Canceled")
     world.pods.run_deleted(pod)
     assert not world.source.fences
@@ -159,7 +159,7 @@ def test_cancellation_that_cannot_lift_the_fence_is_degraded_and_backs_off(cause
     world.source.is_reachable = False
     if cause == "failing webhook":
         world.operator.kube.denied["create Pod"] = Unavailable(status=500, reason="InternalError", message="webhook")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_to("Canceling")
     names = set()
     for step in range(60):
@@ -179,7 +179,7 @@ def test_cancellation_that_cannot_lift_the_fence_is_degraded_and_backs_off(cause
 
 def test_rejection_that_names_the_pod_does_not_change_the_status_on_every_retry() -> None:
     world = migration_in("Restoring")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_to("Canceling")
 
     async def reject(manifest: Manifest) -> Manifest:
@@ -193,7 +193,7 @@ def test_rejection_that_names_the_pod_does_not_change_the_status_on_every_retry(
 
 def test_lift_pod_on_a_failed_node_is_replaced() -> None:
     world = migration_in("Restoring")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_until(lambda: world.pods_named("m-lift"))
     world.pods.stalled = {pod["metadata"]["uid"] for pod in world.pods_named("m-lift")}
     world.run_until(lambda: not world.source.fences, seconds=10, steps=12)
@@ -202,7 +202,7 @@ def test_lift_pod_on_a_failed_node_is_replaced() -> None:
 def test_source_is_lifted_while_the_target_cannot_roll_back() -> None:
     world = migration_in("Verifying")
     world.edit("EtcdCluster", "a", {"spec": {"paused": True}})
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_until(lambda: world.condition("SourceFenced")[0] == "False", steps=6)
     world.step()
     assert (world.status.phase, world.condition("Degraded")) == ("Canceling", ("True", "TargetNotReset"))
@@ -217,7 +217,7 @@ def test_refused_rollback_is_reported_and_can_be_retried() -> None:
     claim = world.store.get("PersistentVolumeClaim", "data-a-0")
     assert claim is not None
     old_data = {OLD_DATA: claim["metadata"]["annotations"][OLD_DATA]}
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.reconcile_migration()
     world.reconcile_migration()
     world.operator.kube.denied["patch PersistentVolumeClaim"] = Forbidden(status=403, reason="Forbidden", message="no")
@@ -266,7 +266,7 @@ def test_deleted_object_cancels_the_cutover(phase: str, kind: str, reason: str) 
 def test_copy_is_rolled_back_after_its_restore_was_deleted() -> None:
     world = migration_in("Verifying")
     world.delete("EtcdRestore", world.status.restore or "")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled("Canceled")
 
 
@@ -286,7 +286,7 @@ def test_target_that_is_opened_before_it_has_the_copy_cancels_the_cutover() -> N
 
 def test_copy_that_is_opened_during_a_cancellation_is_neither_rolled_back_nor_lifted() -> None:
     world = migration_in("Verifying")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_to("Canceling")
     assert world.status.attempt is not None
     world.is_opened_by_hand = True
@@ -299,7 +299,7 @@ def test_copy_that_is_opened_during_a_cancellation_is_neither_rolled_back_nor_li
 
 def test_copy_that_is_opened_while_its_rollback_is_pending_keeps_the_source_fenced() -> None:
     world = migration_in("Verifying")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_until(lambda: world.pods_named("m-lift"), seconds=0)
     world.pods.stalled = {pod["metadata"]["uid"] for pod in world.pods_named("m-lift")}
     world.run_until(lambda: (world.cluster or {})["status"]["restore"]["phase"] == "RollingBack")
@@ -342,7 +342,7 @@ def test_no_command_is_offered_that_would_clear_another_fence() -> None:
 
 def test_lift_command_includes_corrected_endpoints() -> None:
     world = migration_in("Restoring")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_to("Canceling")
     world.set_spec(source={"endpoints": ["https://192.0.2.9:2379"]})
     world.reconcile_migration()
@@ -374,7 +374,7 @@ def test_unreadable_object_does_not_prevent_the_lift(monkeypatch: pytest.MonkeyP
         world.reconcile_migration()
         assert (world.status.phase, world.condition("Degraded")) == ("Verifying", ("True", "ObjectUnreadable"))
         if reason == "Canceled":
-            world.set_spec(cutover=False)
+            world.set_spec(confirm=None)
         else:
             world.tick(700)
         for _ in range(8):

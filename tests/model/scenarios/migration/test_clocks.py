@@ -14,7 +14,7 @@ def test_cancellation_lifts_the_fence_despite_a_wrong_operator_clock(offset: tim
     world = migration_in("Restoring")
     world.operator.clock_offset = offset
     world.pods.failures["migration-lift"] = 1
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_until(lambda: world.status.phase == "Canceled", steps=30)
     assert world.pods.started.count("migration-lift") == 2
     world.assert_canceled("Canceled")
@@ -25,7 +25,7 @@ def test_cancellation_lifts_the_fence_despite_a_wrong_operator_clock(offset: tim
 def test_cutover_completes_despite_a_wrong_operator_clock(offset: timedelta) -> None:
     world = checked_migration()
     world.operator.clock_offset = offset
-    world.set_spec(cutover=True)
+    world.confirm()
     world.assert_completed()
     assert world.pods.started.count("migration-verify") == 1
 

@@ -46,7 +46,7 @@ def test_restore_pods_start_before_the_source_is_fenced() -> None:
 def test_scaling_the_target_does_not_stall_the_preparation() -> None:
     world = checked_migration(members=3)
     world.kubernetes.nodes.unschedulable.add("a-1-restore")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.run_until(lambda: world.store.get("Pod", "a-1-restore") is not None)
     world.edit("EtcdCluster", "a", {"spec": {"members": 5}})
     world.run_until(lambda: world.cluster is not None and world.cluster["status"].get("quorum") == "5/5")
@@ -57,7 +57,7 @@ def test_scaling_the_target_does_not_stall_the_preparation() -> None:
 def test_restore_pod_that_cannot_start_causes_no_downtime() -> None:
     world = checked_migration(members=3)
     world.kubernetes.nodes.unschedulable.add("a-1-restore")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.run_until(lambda: world.status.phase == "Canceling", seconds=20)
     world.assert_canceled("DeadlineExceeded")
     assert "migration-copy" not in world.pods.started
@@ -70,7 +70,7 @@ def test_copy_that_is_loaded_before_the_migration_notices_is_rolled_back_by_a_ca
         world.step_target()
     assert world.cluster is not None
     assert (world.status.phase, world.cluster["status"]["restore"]["phase"]) == ("Copying", "Completed")
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled("Canceled")
 
 
@@ -90,7 +90,7 @@ def test_deleting_a_completed_migration_keeps_the_fence_the_data_and_the_binding
 def test_cutover_survives_a_fault_at_every_write(fault: Fault) -> None:
     world = checked_migration(kubeadm=KUBEADM)
     world.fault = fault
-    world.set_spec(cutover=True)
+    world.confirm()
     world.assert_completed()
     assert world.pods.started.count("migration-copy") == 1
 
@@ -100,7 +100,7 @@ def test_cutover_survives_a_fault_at_every_write(fault: Fault) -> None:
 def test_cutover_survives_one_fault_at_any_write(fault: Fault) -> None:
     world = checked_migration(kubeadm=KUBEADM)
     with sweep_writes(world.operator, fault, key=MIGRATION):
-        world.set_spec(cutover=True)
+        world.confirm()
         world.assert_completed()
 
 
@@ -109,7 +109,7 @@ def test_cutover_survives_one_fault_at_any_write(fault: Fault) -> None:
 def test_interruption_while_the_operator_is_down_after_any_write(action: str) -> None:
     world = checked_migration(kubeadm=KUBEADM)
     with sweep_writes(world.operator, "crash after", key=MIGRATION) as sweep:
-        world.set_spec(cutover=True)
+        world.confirm()
         world.run_until(lambda: sweep.is_injected or world.open_copies())
         if not world.open_copies():
             _interrupt(world, action)
@@ -125,7 +125,7 @@ def _interrupt(world: MigrationWorld, action: str) -> None:
     elif action == "delete":
         world.delete("EtcdMigration", "m")
     elif action == "cancel" and not is_committed:
-        world.set_spec(cutover=False)
+        world.set_spec(confirm=None)
     if is_canceled:
         world.assert_canceled()
     else:
@@ -145,7 +145,7 @@ def test_cancel_that_arrives_with_the_commit_wins() -> None:
     world = migration_in("Verifying")
     for _ in range(5):
         world.tick()
-    world.operator.kube.before_write = lambda: world.store.patch("EtcdMigration", "m", {"spec": {"cutover": False}})
+    world.operator.kube.before_write = lambda: world.store.patch("EtcdMigration", "m", {"spec": {"confirm": None}})
     assert world.reconcile_migration() == ["apply status"]
     assert world.status.phase == "Verifying"
     world.assert_canceled("Canceled")
@@ -244,7 +244,7 @@ def test_snapshot_claim_without_a_volume_names_the_remedy_before_the_fence() -> 
     world = checked_migration()
     world.kubernetes.broken_classes.add("full")
     world.set_spec(snapshotStorageClassName="full")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.run_until(lambda: "spec.snapshotStorageClassName" in (world.status.message or ""))
     assert (world.status.phase, world.source.fences) == ("Preparing", set())
 

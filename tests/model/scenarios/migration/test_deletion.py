@@ -58,7 +58,7 @@ def test_fence_is_lifted_after_the_secret_was_deleted() -> None:
     world = migration_in("Restoring")
     world.delete("Secret", "old")
     world.operator.restart()
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.assert_canceled("Canceled")
     assert "disarm source" not in world.migration_writes
 
@@ -79,7 +79,7 @@ def test_record_outlives_a_migration_whose_finalizer_was_removed() -> None:
 def test_source_is_not_fenced_without_a_record() -> None:
     world = checked_migration()
     world.operator.kube.denied["apply Secret"] = Forbidden(status=403, reason="Forbidden", message="exceeded quota")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.assert_canceled("RequestRejected")
     assert "migration-copy" not in world.pods.started
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from copy import deepcopy
+from datetime import timedelta
 
 import pytest
 
@@ -74,7 +75,7 @@ def test_blocker_is_reported_and_prevents_the_cutover(name: str) -> None:
     world.create_migration(kubeadm=KUBEADM)
     world.run_until(lambda: reason in {blocker.reason for blocker in world.status.blockers}, steps=8)
     assert (world.status.phase, world.condition("PreflightPassed")[0]) == ("Blocked", "False")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.run_until(lambda: world.status.phase == "Canceled", seconds=100, steps=12)
     assert "raise_alarm" not in world.migration_writes
     assert "migration-copy" not in world.pods.started
@@ -154,12 +155,12 @@ def test_blocker_ends_when_its_cause_does() -> None:
     world.run_until(lambda: world.status.phase == "ReadyForCutover", seconds=10, steps=8)
 
 
-def test_migration_that_is_created_with_cutover_waits_for_a_request() -> None:
+def test_migration_that_is_created_with_a_confirmation_waits_for_a_request() -> None:
     world = MigrationWorld(spec(1))
-    world.create_migration(cutover=True)
+    world.create_migration(confirm="earlier")
     world.run_to("Blocked")
     assert world.status.blockers[0].reason == "CutoverNotRequested"
-    world.set_spec(cutover=False)
+    world.set_spec(confirm=None)
     world.run_to("ReadyForCutover")
 
 
@@ -167,19 +168,70 @@ def test_migration_that_is_created_with_cutover_waits_for_a_request() -> None:
 def test_request_that_the_operator_sees_much_later_does_not_run(is_retry: bool) -> None:
     world = migration_in("Preparing") if is_retry else checked_migration()
     if is_retry:
-        world.set_spec(cutover=False)
+        world.set_spec(confirm=None)
         world.run_to("Canceled")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.stop_operator(3 * 3600)
     world.run_to("Canceling")
     world.assert_canceled("DeadlineExceeded")
     assert "migration-copy" not in world.pods.started
 
 
+@pytest.mark.parametrize("is_retry", [False, True])
+def test_id_can_be_confirmed_hours_after_it_was_shown(is_retry: bool) -> None:
+    world = migration_in("Preparing") if is_retry else checked_migration()
+    if is_retry:
+        world.set_spec(confirm=None)
+        world.run_to("Canceled")
+    shown, until = world.status.cutover_id, world.now + timedelta(hours=1)
+    while world.now < until:
+        world.reconcile_migration()
+        assert world.operator.result.requeue_after is not None
+        world.tick(world.operator.result.requeue_after)
+    world.set_spec(confirm=shown)
+    world.assert_completed()
+
+
+@pytest.mark.parametrize("end", ["withdrawn", "expired", "failed"])
+def test_id_works_once(end: str) -> None:
+    world = checked_migration()
+    used = world.status.cutover_id
+    world.confirm()
+    if end == "withdrawn":
+        world.run_to("Preparing")
+        world.set_spec(confirm=None)
+    elif end == "expired":
+        world.stop_operator(3600)
+    world.pods.finds_mismatch = end == "failed"
+    world.run_to("Canceled")
+    world.pods.finds_mismatch = False
+    attempt = world.status.attempt
+    for value in (None, used):
+        world.set_spec(confirm=value)
+        for _ in range(8):
+            world.step()
+    assert (world.status.phase, world.status.attempt) == ("ReadyForCutover", attempt)
+    world.confirm()
+    world.assert_completed()
+
+
+def test_id_does_not_work_in_a_migration_that_was_restored_before_its_confirmation() -> None:
+    world = checked_migration()
+    exported, used = deepcopy(world.migration), world.status.cutover_id
+    assert exported is not None
+    world.store.remove(exported)
+    world.store.create(exported)
+    world.step()
+    world.set_spec(confirm=used)
+    for _ in range(8):
+        world.step()
+    assert world.status.attempt is None
+
+
 def test_request_does_not_run_on_a_target_that_is_applied_again() -> None:
     world = checked_migration()
     world.delete("EtcdCluster", "a")
-    world.set_spec(cutover=True)
+    world.confirm()
     world.assert_canceled("TargetNotFound")
     world.run_until(lambda: world.cluster is None)
     world.apply(spec(1))
@@ -191,7 +243,7 @@ def test_request_does_not_run_on_a_target_that_is_applied_again() -> None:
 @pytest.mark.parametrize("phase", ["ReadyForCutover", "Preparing", "Copying"])
 def test_request_does_not_run_in_a_migration_that_was_restored_with_its_status(phase: str) -> None:
     world = checked_migration()
-    world.set_spec(cutover=True)
+    world.confirm()
     world.run_to(phase)
     exported = deepcopy(world.migration)
     assert exported is not None

@@ -40,7 +40,7 @@ def fenced_migration(world: Simulation) -> None:
     world.user.create_cluster("b")
     world.user.create_migration()
     world.run_until(lambda: world.phase("EtcdMigration", MIGRATION) == "ReadyForCutover")
-    world.user.edit("EtcdMigration", MIGRATION, cutover=True)
+    world.user.confirm_cutover()
     world.run_until(lambda: world.source.fences)
 
 
@@ -215,7 +215,7 @@ def test_retain_keeps_the_claims_although_the_operator_never_saw_it(world: Simul
 def test_canceled_migration_lifts_its_fence_although_the_operator_clock_is_ahead(world: Simulation) -> None:
     world.faults.set_operator_clock(timedelta(minutes=1))
     fenced_migration(world)
-    world.user.edit("EtcdMigration", MIGRATION, cutover=False)
+    world.user.edit("EtcdMigration", MIGRATION, confirm=None)
     world.run(40)
     assert not world.source.fences
 

@@ -305,19 +305,70 @@ def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: Wo
 # --- Quorum recovery
 
 
+def loss_id(world: World) -> str:
+    return str((world.cluster or {})["status"]["quorumLost"]["id"])
+
+
+def assert_only_a_new_confirmation_recovers(world: World, earlier: Manifest) -> None:
+    for request in (earlier, {}, earlier):
+        world.apply(recovery.spec(**request))
+        run(world, 5)
+        assert not world.recovery()
+    assert f"set spec.recovery.confirm to {loss_id(world)}" in condition(world, "Progressing")["message"]
+    recovery.request_recovery(world)
+    run_until(world, lambda: bool(world.recovery()))
+    world.close()
+
+
 def test_rejected_recovery_does_not_start_when_the_obstacle_disappears_later() -> None:
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
-    world.apply(recovery.spec(forceFrom="a-2"))
+    request = world.recovery_request("a-2")
+    world.apply(recovery.spec(**request))
     run(world, 3)
     assert "may have newer data" in condition(world, "Progressing")["message"]
     world.tick(DAY_SECONDS)
     recovery.lose_volumes(world)
     world.kubernetes.nodes.unschedulable.clear()
     run(world, 20)
-    assert not world.recovery()
+    assert_only_a_new_confirmation_recovers(world, request)
+
+
+@pytest.mark.parametrize("obstacle", ["restart", "hang", "pause"])
+def test_recovery_that_the_operator_could_not_start_does_not_run_later(obstacle: str) -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_volumes)
+    request = world.recovery_request("a-2", accept_data_loss=True)
+    world.apply(recovery.spec(**request).model_copy(update={"paused": obstacle == "pause"}))
+    if obstacle == "pause":
+        run(world, 3, seconds=240)
+    else:
+        world.tick(720)
+    if obstacle == "restart":
+        world.operator.restart()
+    assert_only_a_new_confirmation_recovers(world, request)
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_withdrawn_recovery_does_not_run_when_its_manifest_is_applied_again(has_started: bool) -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    request = world.recovery_request("a-2", accept_data_loss=has_started)
+    world.apply(recovery.spec(**request))
+    world.reconcile({2: "crash before"})
+    assert bool(world.recovery()) == has_started
     world.apply(recovery.spec())
-    run(world, 1)
-    world.apply(recovery.spec(forceFrom="a-2"))
+    world.reconcile()
+    world.apply(recovery.spec(**request))
+    world.reconcile()
+    assert_only_a_new_confirmation_recovers(world, request)
+
+
+def test_quorum_loss_can_be_confirmed_hours_after_it_was_reported() -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_volumes)
+    request = world.recovery_request("a-2")
+    run(world, 20, seconds=60)
+    for _ in range(60):
+        assert "apply status" not in world.reconcile()
+        world.tick(60)
+    world.apply(recovery.spec(**request))
     run_until(world, lambda: bool(world.recovery()))
     world.close()
 
@@ -325,7 +376,6 @@ def test_rejected_recovery_does_not_start_when_the_obstacle_disappears_later() -
 def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage() -> None:
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
     recovery.request_recovery(world)
-    set_field_time(world, "EtcdCluster", "a", {"f:recovery": {"f:forceFrom": {}}})
     world.kubernetes.nodes.unschedulable.clear()
     for _ in range(10):
         world.tick(3600)
@@ -338,15 +388,18 @@ def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage() ->
     world.close()
 
 
-def test_consent_to_data_loss_from_before_the_outage_does_not_count() -> None:
-    world = cluster_with_backup(recovery={"acceptDataLoss": True})
+def test_consent_to_data_loss_from_an_earlier_outage_does_not_count() -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    earlier_id = loss_id(world)
+    world.apply(recovery.spec(acceptDataLoss=earlier_id))
+    world.kubernetes.nodes.unschedulable.clear()
+    world.settle()
     recovery.lose_nodes(world)
     run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
-    recovery.request_recovery(world)
+    world.apply(recovery.spec(**world.recovery_request("a-2") | {"acceptDataLoss": earlier_id}))
     run(world, 10)
     assert not world.recovery()
-    world.apply(recovery.spec())
-    run(world, 1)
+    assert f"set spec.recovery.acceptDataLoss to {loss_id(world)}" in condition(world, "Progressing")["message"]
     recovery.request_recovery(world)
     run_until(world, lambda: bool(world.recovery()))
     world.close()

@@ -245,7 +245,7 @@ def test_quorum_recovery_takes_priority_over_a_stalled_restore() -> None:
     for _ in range(10):
         world.reconcile()
         world.tick()
-    world.apply(spec(recovery={"forceFrom": "a-2", "acceptDataLoss": True}))
+    world.apply(spec(recovery=world.recovery_request("a-2", accept_data_loss=True)))
     for _ in range(60):
         world.reconcile()
         world.tick()

@@ -63,7 +63,7 @@ def assert_all_members_have(world: World, writes: set[str]) -> None:
 
 
 def request_recovery(world: World) -> None:
-    world.apply(spec(forceFrom="a-2", acceptDataLoss=True))
+    world.apply(spec(**world.recovery_request("a-2", accept_data_loss=True)))
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])
@@ -148,7 +148,7 @@ def redirected_recovery() -> World:
     world.kubernetes.nodes.unschedulable.add("a-2-recovery")
     request_recovery(world)
     run_until(world, lambda: world.store.get("Pod", "a-2-recovery") is not None)
-    world.apply(spec(forceFrom="a-1", acceptDataLoss=True))
+    world.apply(spec(**world.recovery_request("a-1", accept_data_loss=True)))
     run_until(world, lambda: "Stopping" in world.recovery())
     return world
 
@@ -217,8 +217,8 @@ def test_data_retained_by_recovery_delays_volume_replacement() -> None:
     world.close()
 
 
-def request_five_member_recovery(world: World, member: str, **recovery: object) -> None:
-    spec = {"members": 5, "tls": TLS_OFF, "recovery": {"forceFrom": member, **recovery}}
+def request_five_member_recovery(world: World, member: str, *, accept_data_loss: bool = False) -> None:
+    spec = {"members": 5, "tls": TLS_OFF, "recovery": world.recovery_request(member, accept_data_loss=accept_data_loss)}
     world.apply(EtcdClusterSpec.model_validate(spec))
 
 
@@ -291,7 +291,7 @@ def test_accept_data_loss_uses_the_named_member_if_the_best_is_stuck() -> None:
         world.reconcile()
         world.tick(10)
     assert not world.forced_members
-    request_five_member_recovery(world, "a-3", acceptDataLoss=True)
+    request_five_member_recovery(world, "a-3", accept_data_loss=True)
     run_until(world, lambda: bool(world.forced_members))
     assert ahead.member_id not in world.forced_members
     world.settle()
@@ -319,7 +319,7 @@ def test_node_failure_during_log_inspection_is_reported() -> None:
 def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
     world = cluster_without_quorum(lose_volumes)
     revision = world.etcd.processes["a-2"].data.revision
-    world.apply(spec(forceFrom="a-2", acceptDataLoss=True))
+    world.apply(spec(**world.recovery_request("a-2", accept_data_loss=True)))
     run_until(world, lambda: "ForcingNewCluster" in world.recovery())
     run_until(world, world.write)
     assert world.etcd.processes["a-2"].data.revision > revision + MIN_GAP_REVISIONS
@@ -333,7 +333,7 @@ def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
     world.kubernetes.backups.unreadable_data.append(world.etcd.processes["a-2"].data)
     request_recovery(world)
     run_until(world, lambda: "skipRevisionBump" in progressing_message(world))
-    world.apply(spec(forceFrom="a-2", acceptDataLoss=True, skipRevisionBump=True))
+    world.apply(spec(**world.recovery_request("a-2", accept_data_loss=True), skipRevisionBump=True))
     world.settle()
     assert world.cluster_id == cluster_id
     assert_all_members_have(world, writes)

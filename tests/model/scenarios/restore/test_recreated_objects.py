@@ -204,7 +204,7 @@ def test_restart_rotation_and_quorum_recovery_are_not_repeated(kinds: tuple[str,
         spec(
             members=1,
             tls={"client": {"rotationGracePeriod": "1s"}},
-            recovery={"forceFrom": "a-0", "acceptDataLoss": True},
+            recovery={"forceFrom": "a-0", "confirm": "earlier", "acceptDataLoss": "earlier"},
         )
     )
     requests = {n.RESTART: "1", n.ROTATE_PEER: "1", n.ROTATE_CLIENT: "1"}

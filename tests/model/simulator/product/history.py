@@ -289,12 +289,10 @@ class History:
         if request := advised_recovery(world.store.get("EtcdCluster", scene.cluster) or {}):
             self._note(f"recover as advised: {request}")
             self.coverage.features.add(ADVISED_RECOVERY)
-            scene.edit(recovery={"forceFrom": None, "acceptDataLoss": False})
-            world.run(2)
-            world.user.recover(scene.cluster, request["forceFrom"], accept_data_loss=request["acceptDataLoss"])
+            world.user.recover(scene.cluster, request["forceFrom"], accept_data_loss=bool(request["acceptDataLoss"]))
             world.settle()
             require(5, world.leader(scene.cluster), "the advised recovery did not bring the quorum back")
-            scene.edit(recovery={"forceFrom": None, "acceptDataLoss": False})
+            world.user.withdraw_recovery(scene.cluster)
             world.settle()
 
     def _give_consent(self, scene: Scene) -> None:

@@ -19,7 +19,7 @@ from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import DEFRAGMENT, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
-from model.simulator.product.promises import PUBLIC_PREFIX, READER, WRITER
+from model.simulator.product.promises import PUBLIC_PREFIX, READER, WRITER, require
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, STORE, ClientCA, overrides_for
 from model.simulator.product.world import CLUSTERS, NEIGHBORS, TENANTS, cluster_of
@@ -306,11 +306,22 @@ def _lose_quorum_and_recover(scene: Scene) -> None:
     for process in scene.world.members(scene.cluster):
         if process.name != survivor:
             scene.world.faults.wipe(process.name)
-    scene.edit(recovery={"forceFrom": None})
     for _ in range(12):
         if not scene.status.get("quorumLost"):
             scene.world.step(5)
+    if scene.chance(0.3):
+        _confirm_recovery_with_invalid_id(scene, survivor)
     scene.world.user.recover(scene.cluster, survivor)
+
+
+def _confirm_recovery_with_invalid_id(scene: Scene, member: str) -> None:
+    """Make a typo, or apply an earlier manifest."""
+    invalid_id = scene.random.choice(scene.world.user.invalid_ids(scene.status.get("quorumLost", {}).get("id")))
+    before = scene.status.get("recovery", {}).get("quorumLostAt")
+    scene.edit(recovery={"forceFrom": member, "confirm": invalid_id, "acceptDataLoss": invalid_id})
+    scene.world.run(2)
+    after = scene.status.get("recovery", {}).get("quorumLostAt")
+    require(3, after in (None, before), f"a recovery of {scene.cluster} started with the invalid ID {invalid_id}")
 
 
 def bind_tenant(scene: Scene) -> None:
@@ -356,13 +367,26 @@ def _create_migration(scene: Scene) -> None:
     scene.world.user.create_migration()
 
 
-def _set_cutover(*, wanted: bool) -> Action:
-    def act(scene: Scene) -> None:
-        # The CRD rejects a cancellation after the switch.
-        if scene.world.phase("EtcdMigration", MIGRATION) not in ("Switching", "Completed"):
-            scene.world.user.edit("EtcdMigration", MIGRATION, cutover=wanted)
+def _confirm_cutover(scene: Scene) -> None:
+    world = scene.world
+    if not world.status("EtcdMigration", MIGRATION):
+        world.run(2)
+    status = dict(world.status("EtcdMigration", MIGRATION))
+    if status.get("phase") in ("Checking", "Blocked", "ReadyForCutover", "Canceled") and scene.chance(0.3):
+        # Make a typo, or apply an earlier manifest.
+        invalid_id = scene.random.choice(world.user.invalid_ids(status.get("cutoverID")))
+        before = status.get("attempt", {}).get("id")
+        world.user.edit("EtcdMigration", MIGRATION, confirm=invalid_id)
+        world.run(2)
+        after = world.status("EtcdMigration", MIGRATION).get("attempt", {}).get("id")
+        require(3, after in (None, before), f"a cutover started with the invalid ID {invalid_id}")
+    world.user.confirm_cutover()
 
-    return act
+
+def _withdraw_cutover(scene: Scene) -> None:
+    # The CRD rejects a cancellation after the switch.
+    if scene.world.phase("EtcdMigration", MIGRATION) not in ("Switching", "Completed"):
+        scene.world.user.edit("EtcdMigration", MIGRATION, confirm=None)
 
 
 def _delete_cluster(scene: Scene) -> None:
@@ -478,7 +502,7 @@ OPERATIONS: dict[str, Operation] = {
     "recovery": Operation(
         prepare=_have_three_members,
         start=_lose_quorum_and_recover,
-        revert=lambda scene: scene.edit(recovery={"forceFrom": None}),
+        revert=lambda scene: scene.world.user.withdraw_recovery(scene.cluster),
         is_active=lambda scene: scene.status.get("phase") == "Recovering",
     ),
     "binding": Operation(
@@ -496,8 +520,8 @@ OPERATIONS: dict[str, Operation] = {
     ),
     "migration": Operation(
         prepare=_create_migration,
-        start=_set_cutover(wanted=True),
-        revert=_set_cutover(wanted=False),
+        start=_confirm_cutover,
+        revert=_withdraw_cutover,
         is_active=lambda scene: scene.names("EtcdMigration", *CANCELABLE_PHASES, "Switching", "Canceling"),
     ),
     "deletion": Operation(

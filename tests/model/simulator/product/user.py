@@ -24,6 +24,7 @@ from etcd_operator.core.kube.names import (
 )
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.pki.issuing import generate_ca
+from model.simulator.advice import recovery_request
 from model.simulator.applied import DELETE_ALL
 from model.simulator.issuer import Issuer
 from model.simulator.migration_pods import SOURCE_URL
@@ -59,6 +60,8 @@ _MODELS: Mapping[str, type[ApiModel]] = {
     )
 }
 
+_WRONG_ID = "0123456789abcdef"
+
 
 class User:
     """Acts through the API server and etcdctl. An action on an object that does not exist does nothing."""
@@ -71,6 +74,7 @@ class User:
         self.specs: dict[tuple[str, str], Manifest] = {}
         #: The clusters that were deleted with `--cascade=orphan`.
         self._orphaned: set[str] = set()
+        self._confirmed_ids: list[str] = []
 
     # --- Any kind
 
@@ -241,7 +245,22 @@ class User:
         """Request a quorum recovery. That is consent only during an outage."""
         if not self._world.kubernetes.service_backends(cluster):
             self._ledger.recoveries.add(cluster)
-        self.edit("EtcdCluster", cluster, recovery={"forceFrom": member, "acceptDataLoss": accept_data_loss})
+        request = recovery_request(self._store.get("EtcdCluster", cluster), member, accept_data_loss=accept_data_loss)
+        self._confirmed_ids.append(request["confirm"] or _WRONG_ID)
+        self.edit("EtcdCluster", cluster, recovery=request)
+
+    def withdraw_recovery(self, cluster: str) -> None:
+        self.edit("EtcdCluster", cluster, recovery={"forceFrom": None, "confirm": None, "acceptDataLoss": None})
+
+    def confirm_cutover(self) -> None:
+        """Request the cutover of the migration with the ID in its status, if there is one."""
+        if cutover_id := self._world.status("EtcdMigration", MIGRATION).get("cutoverID"):
+            self._confirmed_ids.append(cutover_id)
+            self.edit("EtcdMigration", MIGRATION, confirm=cutover_id)
+
+    def invalid_ids(self, shown_id: str | None) -> list[str]:
+        """Return a typo, and the IDs that were confirmed for any object before the status showed this one."""
+        return [_WRONG_ID, *(used for used in self._confirmed_ids if used != shown_id)]
 
     # --- etcdctl
 

@@ -58,7 +58,7 @@ def etcd_container(**fields: Any) -> dict[str, Any]:
         ({"tls": TLS_OFF, "options": {"extra": {"tls-min-version": "TLS1.3"}}}, "SettingIgnored", "tls-min-version"),
         ({"options": {"autoCompaction": {"mode": "Disabled", "retention": "1h"}}}, "SettingIgnored", "retention"),
         ({"members": 1, "defragmentation": {"window": {"schedule": "@daily"}}}, "SettingIgnored", "to true, or"),
-        ({"recovery": {"acceptDataLoss": True}}, "SettingIgnored", "spec.recovery.acceptDataLoss"),
+        ({"recovery": {"acceptDataLoss": "id"}}, "SettingIgnored", "spec.recovery.acceptDataLoss"),
     ],
 )
 def test_ineffective_setting_is_reported(spec: dict[str, Any], reason: str, text: str) -> None:
@@ -95,7 +95,7 @@ def test_samples_cause_no_warning(sample: str) -> None:
 
 
 def test_warning_keeps_cluster_ready_and_each_new_one_has_an_event() -> None:
-    observed = observation(storage={"size": "1Gi"}, recovery={"acceptDataLoss": True})
+    observed = observation(storage={"size": "1Gi"}, recovery={"acceptDataLoss": "id"})
     before = status_for(make_state(observed))
     after = status_for(make_state(with_spec(observed, recovery={"skipRevisionBump": True})))
     assert before.phase == "Ready"

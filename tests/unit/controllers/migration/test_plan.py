@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.base import MIGRATION_UID
+from etcd_operator.api.base import MIGRATION_UID, ObjectMeta
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding, BindingMigration
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -26,7 +26,9 @@ from etcd_operator.controllers.migration.plan.rules import plan_migration
 from etcd_operator.controllers.migration.plan.verify import MAX_PROOF_AGE, MAX_VERIFY_FAILURES
 from etcd_operator.controllers.migration.resources import encode_secret_data
 from etcd_operator.controllers.migration.state import Observation, TargetReport, attempt_fence_id, belongs_to
+from etcd_operator.controllers.migration.status import build_status
 from etcd_operator.core.backup.restore_history import request_key
+from etcd_operator.core.confirmation import Unconfirmed, new_confirmation_id
 from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.helper.pod import Purpose, helper_pod
@@ -46,6 +48,9 @@ ATTEMPT_ID = "one"
 SOURCE_URLS = ["https://192.0.2.1:2379"]
 CONTENTS = {"revision": 9, "keys": 5, "leases": 0}
 SOURCE = {"version": "3.6.0", "members": 1, "endpoints": SOURCE_URLS, **CONTENTS}
+#: The ID in the status, and the one that the operator would issue next.
+CUTOVER_ID = new_confirmation_id(ObjectMeta(name="m", uid="uid-m"), "first")
+NEW_ID = new_confirmation_id(ObjectMeta(name="m", uid="uid-m"), "new")
 MIGRATION: Manifest = {
     "metadata": {
         "name": "m",
@@ -57,7 +62,7 @@ MIGRATION: Manifest = {
     "spec": {
         "source": {"endpoints": SOURCE_URLS, "tlsRef": {"name": "tls"}},
         "clusterRef": {"name": "a"},
-        "cutover": True,
+        "confirm": CUTOVER_ID,
     },
 }
 FENCE_ID = attempt_fence_id(EtcdMigration.model_validate(MIGRATION), ATTEMPT_ID)
@@ -133,7 +138,12 @@ def make_migration(phase: str, changes: Changes) -> EtcdMigration:
     if phase != "Preparing":
         attempt |= {"copyStartedAt": NOW, "fencedRevision": 9}
     source = {"clusterID": SOURCE_ID, "size": "1Mi", "authEnabled": False, "checkedAt": NOW, **SOURCE}
-    status = {"phase": phase, "attempt": attempt | changes.get("attempt", {}), "source": source}
+    status = {
+        "phase": phase,
+        "cutoverID": CUTOVER_ID,
+        "attempt": attempt | changes.get("attempt", {}),
+        "source": source,
+    }
     if phase == "Switching":
         status["verification"] = {"clusterID": COPY_ID, "digest": "d", "verifiedAt": NOW, **CONTENTS}
     patch = {key: changes.get(key, {}) for key in ("metadata", "spec", "status")}
@@ -234,7 +244,7 @@ def check_report(blockers: tuple[Manifest, ...] = (), **changes: Any) -> Manifes
 
 CHECKED = check_report()
 EXPIRED_PROOF = {"at": NOW + MAX_PROOF_AGE + timedelta(seconds=1)}
-SET_EARLIER = {"managedFields": [{"time": EARLIER, "fieldsV1": {"f:spec": {"f:cutover": {}}}}]}
+LATER = NOW + timedelta(hours=1)
 HANDED_OVER: Manifest = {"metadata": {"annotations": {MIGRATION_INSTRUCTIONS: None}}}
 
 
@@ -246,20 +256,39 @@ def checked(phase: str, spec: Manifest, *, report: Manifest | None = CHECKED, **
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"status": {}}, ["Blocked"]),
-        ({"metadata": {"generation": 1}}, ["Blocked"]),
-        ({"metadata": SET_EARLIER}, cancels("DeadlineExceeded")),
-        ({"status": {"phase": "Canceled"}}, [PATCH_FINALIZER]),
-        (
-            {"status": {"phase": "Canceled", "cutoverAllowed": True}, "spec": {"cutover": False}},
-            ["Checking", PATCH_FINALIZER],
-        ),
+        ({"status": {"cutoverID": None}}, ["Blocked"]),
+        ({"metadata": {"uid": "recreated"}}, ["Blocked"]),
+        ({"unconfirmed": None}, cancels("DeadlineExceeded")),
+        ({"unconfirmed": Unconfirmed(id=CUTOVER_ID, at=LATER - timedelta(minutes=6))}, cancels("DeadlineExceeded")),
+        ({"unconfirmed": Unconfirmed(id="other", at=LATER)}, cancels("DeadlineExceeded")),
+        ({"status": {"phase": "Canceled", "cutoverID": NEW_ID, "observedGeneration": 2}}, [PATCH_FINALIZER]),
+        ({"status": {"phase": "Canceled"}, "spec": {"confirm": None}}, ["Checking", PATCH_FINALIZER]),
     ],
 )
 def test_cutover_needs_a_present_request(changes: Changes, expected: list[str]) -> None:
-    requested: Changes = {"spec": KUBEADM, "status": {"cutoverAllowed": True}}
+    requested: Changes = {"spec": KUBEADM, "at": LATER, "unconfirmed": Unconfirmed(id=CUTOVER_ID, at=LATER)}
     assert outcome(observe("ReadyForCutover", **requested)) == ["Preparing"]
     assert outcome(observe("ReadyForCutover", **requested | changes)) == expected
+
+
+def test_confirmation_after_a_recent_check_survives_a_restart_of_the_operator() -> None:
+    assert outcome(observe("ReadyForCutover", spec=KUBEADM, unconfirmed=None)) == ["Preparing"]
+
+
+def test_confirmation_of_unknown_age_starts_no_cutover() -> None:
+    observed = observe("Checking", spec=KUBEADM, unconfirmed=None)
+    unchecked = observed.migration.model_copy(update={"status": observed.status.model_copy(update={"source": None})})
+    assert outcome(replace(observed, migration=unchecked)) == cancels("DeadlineExceeded")
+
+
+def test_wrong_id_starts_no_cutover_and_keeps_the_id() -> None:
+    observed = checked(
+        "Checking", {**KUBEADM, "confirm": "typo"}, instructions=BindingMigration(name="m", stage="Check")
+    )
+    status = build_status(observed, plan_migration(observed))
+    assert (status.phase, status.cutover_id) == ("ReadyForCutover", CUTOVER_ID)
+    assert "spec.confirm is not that of status.cutoverID" in str(status.message)
+    assert f"`kubectl etcd migrate cutover m -n ns`, or set spec.confirm to {CUTOVER_ID}." in str(status.message)
 
 
 @pytest.mark.parametrize(
@@ -279,7 +308,7 @@ def test_cutover_needs_a_present_request(changes: Changes, expected: list[str]) 
     ],
 )
 def test_readiness_for_cutover_needs_every_check(changes: Changes, expected: str) -> None:
-    base: Changes = {"spec": {**KUBEADM, "cutover": False}, "instructions": BindingMigration(name="m", stage="Check")}
+    base: Changes = {"spec": {**KUBEADM, "confirm": None}, "instructions": BindingMigration(name="m", stage="Check")}
     assert outcome(checked("Checking", **base)) == ["ReadyForCutover"]
     assert outcome(checked("Checking", **base | changes))[0] == expected
 
@@ -395,7 +424,8 @@ def test_copy_needs_a_snapshot_and_a_fenced_target(changes: Changes, expected: l
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"spec": {"cutover": False}}, cancels("Canceled")),
+        ({"spec": {"confirm": None}}, cancels("Canceled")),
+        ({"spec": {"confirm": "other"}}, cancels("Canceled")),
         ({"metadata": DELETED}, cancels("Canceled")),
         ({"attempt": {"copyStartedAt": EARLIER}}, cancels("DeadlineExceeded")),
         ({"unreadable": UNREADABLE}, []),
@@ -501,7 +531,7 @@ def test_switch_is_not_canceled_if_the_target_may_have_accepted_writes(changes: 
 def test_source_stays_fenced_once_someone_has_opened_the_copy(evidence: Changes) -> None:
     assert START_LIFT in outcome(observe("Canceling", **RESTORED))
     assert outcome(observe("Canceling", **RESTORED | evidence)) == [*cancels("OpenedByHand"), "opened"]
-    assert outcome(observe("Verifying", spec={"cutover": False}, **evidence)) == ["Switching", "opened"]
+    assert outcome(observe("Verifying", spec={"confirm": None}, **evidence)) == ["Switching", "opened"]
     assert outcome(observe("Switching", **evidence)) == ["Switching", "opened"]
 
 
@@ -649,10 +679,9 @@ def test_lift_command_is_not_advised_if_it_would_clear_another_alarm(reason: str
     assert ("status.liftFenceCommand" in str(plan_migration(observed).problem)) == is_advised
 
 
-@pytest.mark.parametrize(("cutover", "is_allowed"), [(False, True), (True, None)])
-def test_canceled_cutover_does_not_repeat_until_it_is_requested_again(cutover: bool, is_allowed: bool | None) -> None:
-    observed = observe("Canceling", spec={"cutover": cutover}, attempt=LIFTED, cluster=None, claim=None, record=None)
-    assert plan_migration(observed).changes == {"phase": "Canceled", "cutover_allowed": is_allowed}
+def test_canceled_cutover_gets_a_new_id() -> None:
+    observed = observe("Canceling", attempt=LIFTED, cluster=None, claim=None, record=None)
+    assert plan_migration(observed).changes == {"phase": "Canceled", "cutover_id": NEW_ID}
 
 
 @pytest.mark.parametrize("phase", [*CANCELABLE_PHASES, "Switching", "Canceling"])
@@ -697,7 +726,7 @@ def test_object_of_an_earlier_migration_with_the_same_name_is_foreign(uid: str, 
 
 @pytest.mark.parametrize("changes", [{"name_conflicts": ("ApiServerBinding m",)}, {"cluster": None}])
 def test_binding_is_created_only_with_a_finalizer_a_target_and_a_free_name(changes: Changes) -> None:
-    base: Changes = {"spec": {**KUBEADM, "cutover": False}, "binding": None}
+    base: Changes = {"spec": {**KUBEADM, "confirm": None}, "binding": None}
     assert outcome(observe("Checking", **base)) == ["Checking", "create ApiServerBinding m"]
     assert outcome(observe("Checking", **base, **changes)) == ["Blocked"]
     assert outcome(observe("Checking", **base, metadata={"finalizers": []})) == [PATCH_FINALIZER]
@@ -715,7 +744,7 @@ def test_binding_is_created_only_with_a_finalizer_a_target_and_a_free_name(chang
 def test_source_is_not_checked_with_incomplete_inputs(changes: Changes) -> None:
     assert outcome(observe("Preparing")) == ["create Pod m-check-new"]
     assert "create Pod m-check-new" not in outcome(
-        observe("Checking", **changes, spec={"cutover": False}, metadata={"finalizers": []})
+        observe("Checking", **changes, spec={"confirm": None}, metadata={"finalizers": []})
     )
 
 

@@ -56,7 +56,7 @@ spec:
           description: |-
             EtcdMigration moves the data of a running etcd cluster into an empty EtcdCluster.
 
-            It only checks the source until you set spec.cutover to true. Deleting it during a cutover cancels the cutover, unless the phase is Switching. Deleting a completed migration changes neither the source nor the target.
+            It only checks the source until you set spec.confirm. Deleting it during a cutover cancels the cutover, unless the phase is Switching. Deleting a completed migration changes neither the source nor the target.
           type: object
           properties:
             apiVersion:
@@ -288,13 +288,13 @@ spec:
                                 The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting.
                               type: object
                               x-kubernetes-preserve-unknown-fields: true
-                cutover:
+                confirm:
                   description: |-
-                    Change to true to start the cutover, which stops all writes to the source, copies its data, and lets the target accept writes. Change back to false to cancel, which is possible until the phase is Switching.
+                    Set to status.cutoverID to start the cutover, which stops all writes to the source, copies its data, and lets the target accept writes. Remove it to cancel, which is possible until the phase is Switching.
 
-                    An EtcdMigration that is created with true starts no cutover, so that a reapplied manifest cannot cause an outage.
-                  type: boolean
-                  default: false
+                    An ID works once, so a reapplied manifest cannot cause an outage. If the cutover has not started within 5 minutes, it is canceled.
+                  type: string
+                  maxLength: 64
                 fenceTimeout:
                   description: Maximum time from the phase Copying, which blocks writes to the source, to the phase
                     Switching. When it expires, the operator cancels the cutover and the source accepts writes again.
@@ -445,10 +445,10 @@ spec:
                         description: Human-readable description, including any action to take.
                         type: string
                         maxLength: 4096
-                cutoverAllowed:
-                  description: Whether the operator has seen spec.cutover set to false since the object's creation
-                    or its last cutover. Only then does setting spec.cutover to true start a cutover.
-                  type: boolean
+                cutoverID:
+                  description: Value for spec.confirm. It is new after each canceled cutover.
+                  type: string
+                  maxLength: 512
                 attempt:
                   description: The record of the current or most recent cutover.
                   type: object
@@ -630,7 +630,7 @@ spec:
                 it'
               rule: size(self.metadata.name) <= 32 && !self.metadata.name.contains('.')
             - fieldPath: .spec.source
-              message: is immutable during and after a cutover. To cancel a cutover, set spec.cutover to false
+              message: is immutable during and after a cutover. To cancel a cutover, remove spec.confirm
               rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
                 ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'']) || self.spec.source ==
                 oldSelf.spec.source'
@@ -639,8 +639,9 @@ spec:
               rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
                 ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'', ''Canceling'']) || has(self.spec.kubeadm)
                 == has(oldSelf.spec.kubeadm) && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)'
-            - fieldPath: .spec.cutover
-              message: 'cannot return to false: the target may already have accepted writes that the source does
-                not have'
+            - fieldPath: .spec.confirm
+              message: 'cannot be withdrawn: the target may already have accepted writes that the source does not
+                have'
               rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Switching'',
-                ''Completed'']) || self.spec.cutover || !oldSelf.spec.cutover'
+                ''Completed'']) || !has(oldSelf.spec.confirm) || has(self.spec.confirm) && self.spec.confirm ==
+                oldSelf.spec.confirm'

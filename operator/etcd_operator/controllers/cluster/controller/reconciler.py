@@ -48,11 +48,13 @@ from etcd_operator.controllers.cluster.operations.common.rejections import STATU
 from etcd_operator.controllers.cluster.operations.common.steps import Outcome, Plan, RecordBootstrap, Step
 from etcd_operator.controllers.cluster.operations.deletion.rules import sync_finalizer
 from etcd_operator.controllers.cluster.operations.order import decide, derive_state
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import is_live_read_due
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.expected_outages import has_had_clients
+from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.conditions import as_json
@@ -104,6 +106,8 @@ class ClusterMemory(Memory):
     unbound_since: float | None = None
     #: The generation of the spec for which `failed_writes` failed.
     generation: int = 0
+    #: See `Observation.unconfirmed`.
+    unconfirmed: Unconfirmed | None = None
     etcd_requests: RecentRequests = field(default_factory=RecentRequests)
     accepted_mutations: AcceptedMutations = field(default_factory=dict)
     template_check: TemplateCheck = field(default_factory=TemplateCheck)
@@ -165,7 +169,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         if memory.namespace_terminating or memory.needs_live_read:
             return None
         cached = await self._evaluate(memory, raw, recent, refresh=False)
-        if not cached.plan.steps and not cached.plan.checks:
+        if not cached.plan.steps and not cached.plan.checks and not is_live_read_due(cached.state):
             status = self._build_status(cached)
             if not self._is_status_due(cached, status):
                 self._report_confirmed_requests(cached)
@@ -276,6 +280,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         observed = replace(
             memory.disks.add_to(memory.etcd_requests.add_to(observed, started_at)),
             client_secrets=client_secrets,
+            unconfirmed=memory.unconfirmed,
             accepted_mutations=memory.accepted_mutations,
             # The rules themselves decide what follows from these, such as replacing a volume that cannot expand.
             handled_rejections=memory.failed_writes.rejections(self._clock.monotonic(), handled=True),
@@ -415,6 +420,8 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             # The step just wrote status.bootstrap. The next reconcile updates the rest.
             return inventory.cluster.status
         new = self._build_status(current)
+        if new.quorum_lost and not inventory.cluster.spec.recovery.confirms(new.quorum_lost.id):
+            memory.unconfirmed = Unconfirmed(id=new.quorum_lost.id, at=current.state.observed.at)
         started_at = self._clock.monotonic()
         is_due = self._is_status_due(current, new)
         events = events_for_status_change(inventory.cluster.status, new)

@@ -137,7 +137,7 @@ class Observer:
             is_backup_running=await is_backup_running(self._cache, inventory.names),
             initial_data=initial_data,
             staging_progress=await self._restores.read_staging_progress(inventory.objects),
-            fresh_directory_id=self._new_id(),
+            fresh_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
         if tracks_bindings(inventory.cluster):

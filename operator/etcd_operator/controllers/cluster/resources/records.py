@@ -139,6 +139,7 @@ class Recovery:
 
     Attributes:
         quorum_lost_at: When the quorum loss was first observed.
+        confirmed_id: The value of `status.quorumLost.id` that the user confirmed.
         member: The member whose data is used.
         phase: Stopping can be canceled unless `irreversible` is set. During ForcingNewCluster, `member` is the only
             recorded member and becomes the only one in etcd. The StatefulSet has no replicas until Completed.
@@ -150,6 +151,7 @@ class Recovery:
     """
 
     quorum_lost_at: Timestamp
+    confirmed_id: str
     member: MemberName
     phase: RecoveryPhase
     revision: int = 0

@@ -19,6 +19,7 @@ from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotT
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
 from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.etcd.auth import AuthStore
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Handshake, KeyHash, MemberProbe
@@ -402,8 +403,10 @@ class Observation:
     #: The image of `etcd_operator.agent`, or "" if it is unknown.
     agent_image: str = ""
     agent_pull_secrets: tuple[str, ...] = ()
-    #: A random ID for a new data directory. The observer generates it, so that planning is deterministic.
-    fresh_directory_id: str
+    #: When this process last saw `status.quorumLost.id` without a request.
+    unconfirmed: Unconfirmed | None = None
+    #: A random ID for a new data directory or quorum loss. The observer generates it to keep planning pure.
+    fresh_id: str
     #: Random credentials for the proxy, in case new ones are needed.
     fresh_login: Login = field(repr=False)
 

@@ -102,7 +102,7 @@ def plan_canceling(observed: Observation) -> Plan:
 
 
 def _finish(observed: Observation) -> Plan:
-    return enter("Canceled", cutover_allowed=not observed.migration.spec.cutover or None)
+    return enter("Canceled", cutover_id=observed.new_cutover_id)
 
 
 def _keep_open_target(observed: Observation) -> Plan:

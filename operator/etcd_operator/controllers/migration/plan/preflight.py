@@ -27,14 +27,13 @@ from etcd_operator.controllers.migration.plan.steps import Plan, enter
 from etcd_operator.controllers.migration.resources import source_connection, target_connection
 from etcd_operator.controllers.migration.state import Observation, attempt_fence_id
 from etcd_operator.core.backoff import Backoff
+from etcd_operator.core.confirmation import earliest_confirmation
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import settings_digest
 from etcd_operator.core.helper.status import has_finished, helper_status
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.managed_fields import field_set_at
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import CheckReason, CheckResult, CheckTask, SourceFacts, decode_result
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -70,8 +69,10 @@ class Preflight:
 
 def plan_preflight(observed: Observation) -> Plan:
     """Plan the phases Checking, Blocked and ReadyForCutover."""
-    if observed.migration.spec.cutover:
-        return start_cutover(observed) if observed.status.cutover_allowed else refuse_cutover()
+    if observed.is_confirmed:
+        return start_cutover(observed)
+    if observed.migration.spec.confirm and observed.cutover_id is None:
+        return refuse_cutover()
     preflight = run_checks(observed)
     steps, waiting = check_control_plane(observed)
     readiness = observed.binding_readiness if not steps and not waiting else None
@@ -79,21 +80,24 @@ def plan_preflight(observed: Observation) -> Plan:
         blocker = Problem(reason=readiness.reason, message=readiness.message)
         preflight = replace(preflight, blockers=(*preflight.blockers, blocker))
     phase = "ReadyForCutover" if preflight.source and not waiting else "Checking"
-    changes = {"phase": "Blocked" if preflight.blockers else phase, "cutover_allowed": True}
+    changes = {
+        "phase": "Blocked" if preflight.blockers else phase,
+        "cutover_id": observed.cutover_id or observed.new_cutover_id,
+    }
     return Plan(changes=changes | report(observed, preflight), steps=(*steps, *preflight.steps), waiting=waiting)
 
 
 def refuse_cutover() -> Plan:
-    """Block a migration whose `spec.cutover` was true from the start, and change nothing else.
+    """Block a migration whose `spec.confirm` was set before it had an ID, and change nothing else.
 
     The object may be a copy of an earlier migration, whose cutover must be neither repeated nor canceled.
     """
     message = (
-        "No cutover starts, because spec.cutover was already true when the operator first saw this object. It may be "
-        "a copy of an earlier migration. To migrate, set spec.cutover to false, and to true after the checks pass."
+        "No cutover starts, because spec.confirm was already set when the operator first saw this object. It may be "
+        "a copy of an earlier migration. To migrate, remove spec.confirm, and wait for the checks."
     )
     blocker = Finding(reason=MigrationReason.CUTOVER_NOT_REQUESTED, message=message)
-    return Plan(changes={"phase": "Blocked", "blockers": (blocker,), "cutover_allowed": None, "attempt": None})
+    return Plan(changes={"phase": "Blocked", "blockers": (blocker,), "cutover_id": None, "attempt": None})
 
 
 def start_cutover(observed: Observation) -> Plan:
@@ -102,21 +106,31 @@ def start_cutover(observed: Observation) -> Plan:
     A lasting blocker cancels the attempt instead of delaying it. Otherwise, the downtime could start unattended
     whenever the blocker is resolved.
     """
-    if observed.migration.metadata.generation == 1:
-        return refuse_cutover()  # The object was recreated with its status.
     attempt_id = observed.fresh_id[-_ATTEMPT_ID_CHARS:]
     attempt = Attempt(
         id=attempt_id,
         fence_id=attempt_fence_id(observed.migration, attempt_id),
         started_at=observed.at,
     )
-    cleared = dict.fromkeys(("cutover_allowed", "fenced_at", "opened_at", "verification"))
-    requested_at = field_set_at(observed.migration.metadata, "spec", "cutover", now=observed.at)
-    if observed.at - requested_at > MAX_REQUEST_AGE:
-        message = f"spec.cutover was set at {timestamp(requested_at)}, and the operator could not start in time."
+    cleared = dict.fromkeys(("fenced_at", "opened_at", "verification"))
+    if _may_have_expired(observed):
+        message = (
+            "The operator was unavailable when spec.confirm was set, so the confirmation may be more than "
+            f"{MAX_REQUEST_AGE.seconds // 60} minutes old."
+        )
         cause = Finding(reason=MigrationReason.DEADLINE_EXCEEDED, message=message)
-        return enter("Canceling", attempt=attempt.model_copy(update={"cancellation": cause}), blockers=(), **cleared)
+        attempt = attempt.model_copy(update={"cancellation": cause})
+        return enter("Canceling", attempt=attempt, blockers=(), cutover_id=None, **cleared)
     return enter("Preparing", attempt=attempt, blockers=(), **cleared)
+
+
+def _may_have_expired(observed: Observation) -> bool:
+    """Whether the confirmation can be older than `MAX_REQUEST_AGE`."""
+    assert observed.cutover_id is not None
+    # The status has only checks that began before the confirmation. That still holds after a restart of the operator.
+    checked_at = observed.status.source.checked_at if observed.status.source else None
+    requested_at = earliest_confirmation(observed.cutover_id, observed.unconfirmed) or checked_at
+    return requested_at is None or observed.at - requested_at > MAX_REQUEST_AGE
 
 
 def check_control_plane(observed: Observation) -> tuple[tuple[Step, ...], str]:

@@ -77,7 +77,7 @@ def _plan_phase(observed: Observation) -> Plan:
             return plan_completed(observed)
         case "Canceling" | "Canceled" if observed.attempt.lifted_at and running_copy_pod(observed):
             # A delayed request has created the copy pod, which can fence the source again.
-            return enter("Canceling", attempt=observed.attempt.model_copy(update={"lifted_at": None}))
+            return enter("Canceling", attempt=observed.attempt.model_copy(update={"lifted_at": None}), cutover_id=None)
         case "Canceling":
             return plan_canceling(observed)
         case "Canceled":
@@ -92,18 +92,17 @@ def _stop_cutover(observed: Observation) -> Plan | None:
         return enter("Switching", opened_at=observed.at)
     if observed.is_terminating:
         return cancel(observed, MigrationReason.CANCELED, "The EtcdMigration was deleted.")
-    if not observed.migration.spec.cutover:
-        return cancel(observed, MigrationReason.CANCELED, "spec.cutover was set to false.")
+    if not observed.is_confirmed:
+        return cancel(observed, MigrationReason.CANCELED, "The confirmation in spec.confirm was withdrawn.")
     return None
 
 
 def _plan_canceled(observed: Observation) -> Plan:
     """Keep showing the outcome until the spec changes."""
-    migration = observed.migration
-    if migration.spec.cutover:
-        return start_cutover(observed) if observed.status.cutover_allowed else Plan()
-    if observed.status.observed_generation != migration.metadata.generation:
-        return enter("Checking", cutover_allowed=True, source=None, blockers=(), fenced_at=None, verification=None)
+    if observed.is_confirmed:
+        return start_cutover(observed)
+    if observed.status.observed_generation != observed.migration.metadata.generation or observed.cutover_id is None:
+        return enter("Checking", source=None, blockers=(), fenced_at=None, verification=None)
     return Plan()
 
 

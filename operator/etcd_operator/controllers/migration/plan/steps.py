@@ -62,9 +62,9 @@ def enter(phase: MigrationPhase, **changes: Any) -> Plan:
 
 
 def cancel(observed: Observation, reason: str, *messages: str) -> Plan:
-    """Enter the phase Canceling, and record the cause."""
+    """Enter the phase Canceling, record the cause, and retire the confirmed ID."""
     cause = Finding(reason=reason, message=sentences(*messages))
-    return enter("Canceling", attempt=observed.attempt.model_copy(update={"cancellation": cause}))
+    return enter("Canceling", attempt=observed.attempt.model_copy(update={"cancellation": cause}), cutover_id=None)
 
 
 def delete_object(kind: str, live: KubeObject | None) -> tuple[Step, ...]:

@@ -19,9 +19,9 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
 )
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
-    ACCEPT_DATA_LOSS_FIELD,
     FORCE_FROM_FIELD,
     NO_AGENT_IMAGE_MESSAGE,
+    describe_acceptance,
 )
 from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import bump_pod
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import record_new_cluster_id
@@ -48,7 +48,7 @@ def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
     bumping = replace(
         recovery,
         phase="BumpingRevision",
-        directory_id=state.observed.fresh_directory_id,
+        directory_id=state.observed.fresh_id,
         revision_bump=bump_for(state, source_revision),
     )
     return record_applied_state(
@@ -69,7 +69,7 @@ def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
         return Plan(
             waiting=(
                 f"{_describe_stage(recovery)} The member's volume was deleted. Set {FORCE_FROM_FIELD} to another "
-                f"member, and set {ACCEPT_DATA_LOSS_FIELD} to true."
+                f"member, and {describe_acceptance(state)}."
             )
         )
     if reserved := reserve_directory(claim.annotations, recovery.directory_id):

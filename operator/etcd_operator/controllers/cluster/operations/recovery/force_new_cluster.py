@@ -1,8 +1,8 @@
 """Recovers a permanently lost quorum from one member's data, at the user's request.
 
-The user names that member, the source, in spec.recovery.forceFrom. The field counts only if it was set after the status
-reported the loss, and it expires if the recovery does not start soon. Each of the five states is recorded on the
-ConfigMap and the StatefulSet before its work begins:
+The user names that member, the source, in spec.recovery.forceFrom, and repeats the ID of the loss in
+spec.recovery.confirm. The request expires if the recovery does not start soon. Each of the five states is recorded on
+the ConfigMap and the StatefulSet before its work begins:
 
 - Stopping: The StatefulSet scales to zero. No data changes until all old pods are gone from the API server, because old
   voters could still form a quorum under the same cluster ID. If several members survived, their logs are then
@@ -35,17 +35,20 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
 )
 from etcd_operator.controllers.cluster.operations.recovery.bump import begin_bump, bump_revision, complete_switch
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
-    ACCEPT_DATA_LOSS_FIELD,
+    CONFIRM_FIELD,
     FORCE_FROM_FIELD,
     NO_AGENT_IMAGE_MESSAGE,
+    accepts_data_loss,
+    describe_acceptance,
     describe_expected_loss,
     describe_lost_writes,
     is_recovery_canceled,
+    is_recovery_withdrawn,
     recovery_source_problem,
     report_of,
+    requested_source,
     survivors,
     unresolved_quorum_loss,
-    with_current_request,
 )
 from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import bump_pod, recovery_log_pod, recovery_pod
 from etcd_operator.controllers.cluster.operations.recovery.source_selection import compare_logs, is_comparing, reads_log
@@ -89,16 +92,12 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         return None if _matches_request(state, recovery) else _source_change_problem(state, recovery, source)
     if state.membership.quorum is Quorum.HEALTHY:
         return None
-    loss = with_current_request(state, loss)
-    if source == loss.ignored_force_from:
+    if requested_source(state) is None:
+        metadata = state.observed.cluster.metadata
         return (
-            f"The setting {FORCE_FROM_FIELD}: {source} is ignored because it predates this quorum loss or has expired. "
-            "If this loss is permanent, remove the field and set it again."
-        )
-    if loss.ignored_accept_data_loss:
-        return (
-            f"The setting {ACCEPT_DATA_LOSS_FIELD} predates this quorum loss or has expired. Remove the field, and set "
-            "it again only if you accept the loss of data now."
+            f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. The ID "
+            "changes with each loss, and when a request expires or is withdrawn. If this loss is permanent, run "
+            f"'kubectl etcd recover {metadata.name} -n {metadata.namespace}', or set {CONFIRM_FIELD} to {loss.id}."
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."
@@ -118,12 +117,13 @@ def describe_ignored_force_from(state: ClusterState) -> str | None:
 
 def begin_recovery(state: ClusterState) -> Plan | None:
     """Record the recovery with its quorum loss and source member. The request does not apply to a later loss."""
-    source, loss = state.observed.cluster.spec.recovery.force_from, unresolved_quorum_loss(state)
+    source, loss = requested_source(state), unresolved_quorum_loss(state)
     if not source or loss is None or state.membership.quorum is not Quorum.LOST or recovery_rejection_reason(state):
         return None
     report, survivor_names = report_of(state, source), tuple(member.name for member in survivors(state))
     recovery = Recovery(
         quorum_lost_at=timestamp(loss.since),
+        confirmed_id=loss.id,
         member=source,
         phase="Stopping",
         revision=report.revision if report else 0,
@@ -146,7 +146,7 @@ def _admission_checks(state: ClusterState, recovery: Recovery) -> list[Check]:
     applied, image = state.applied, state.observed.agent_image
     pods = [recovery_pod(applied, recovery, image)]
     if not state.observed.cluster.spec.recovery.skip_revision_bump:
-        pods.append(bump_pod(applied, replace(recovery, directory_id=state.observed.fresh_directory_id), image))
+        pods.append(bump_pod(applied, replace(recovery, directory_id=state.observed.fresh_id), image))
     if is_comparing(state, recovery):
         pods.append(recovery_log_pod(applied, recovery, source.name, image))
     return [*(CheckReplacement(old=source.active_pod.raw, new=pod) for pod in pods), *pod_checks(state, source)]
@@ -178,7 +178,7 @@ def _matches_request(state: ClusterState, recovery: Recovery) -> bool:
     """Whether the active recovery uses the member in the spec, or a member chosen instead for its newer log."""
     request = state.observed.cluster.spec.recovery
     return request.force_from == recovery.member or (
-        request.force_from == recovery.requested_member and not request.accept_data_loss
+        request.force_from == recovery.requested_member and not accepts_data_loss(state)
     )
 
 
@@ -189,10 +189,10 @@ def _source_change_problem(state: ClusterState, recovery: Recovery, source: str)
         return (
             f"The recovery from {recovery.member} continues, because {source} has no volume with this cluster's data."
         )
-    if not state.observed.cluster.spec.recovery.accept_data_loss:
+    if not accepts_data_loss(state):
         return (
             f"The recovery from {recovery.member} continues, because the revision of {source} can no longer be "
-            f"read. To recover from {source} anyway, set {ACCEPT_DATA_LOSS_FIELD} to true."
+            f"read. To recover from {source} anyway, {describe_acceptance(state)}."
         )
     return None
 
@@ -200,15 +200,10 @@ def _source_change_problem(state: ClusterState, recovery: Recovery, source: str)
 def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
     """Stop all members and wait until their pods are gone. Cancel if quorum returns or the request is withdrawn."""
     applied = state.applied
-    if is_recovery_canceled(state) and state.observed.cluster.status.quorum_lost is not None:
-        # Every reconcile updates the status.
-        return Plan(waiting="Canceling the recovery, because the quorum has returned.")
-    withdrawn = "" if state.observed.cluster.spec.recovery.force_from else f"{FORCE_FROM_FIELD} was removed"
-    cancel_reason = "the quorum has returned" if is_recovery_canceled(state) else withdrawn
-    if cancel_reason and not recovery.irreversible:
-        return record_applied_state(
-            replace(applied, recovery=None), f"The recovery is canceled because {cancel_reason}."
-        )
+    if is_recovery_canceled(state):
+        return _cancel(state, recovery, "the quorum has returned")
+    if is_recovery_withdrawn(state, recovery):
+        return _cancel(state, recovery, "its request was withdrawn")
     if steps := correct_stateful_set(state, f"Stopping all members to recover quorum from {recovery.member}."):
         return Plan(steps=steps)
     comparing = is_comparing(state, recovery)
@@ -229,6 +224,14 @@ def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
     return record_applied_state(
         single_member_cluster, f"All members have stopped. Making {recovery.member} the only member."
     )
+
+
+def _cancel(state: ClusterState, recovery: Recovery, cause: str) -> Plan:
+    """Remove the recovery record once the status no longer has the ID that the user confirmed."""
+    loss = state.observed.cluster.status.quorum_lost
+    if loss is not None and loss.id == recovery.confirmed_id:
+        return Plan(waiting=f"Canceling the recovery, because {cause}.")  # Every reconcile updates the status.
+    return record_applied_state(replace(state.applied, recovery=None), f"The recovery is canceled because {cause}.")
 
 
 def _force_new_cluster(state: ClusterState, recovery: Recovery) -> Plan:
@@ -314,7 +317,7 @@ def _member_record_from_claim(state: ClusterState, member: str) -> MemberRecord:
 
 def _describe_unready_pod(state: ClusterState, pod: Pod) -> str:
     problem = diagnose_pod(pod, state.observed.warning_events, state.observed.at)
-    advice = f"To use another member, change {FORCE_FROM_FIELD} and set {ACCEPT_DATA_LOSS_FIELD} to true."
+    advice = f"To use another member, change {FORCE_FROM_FIELD} and {describe_acceptance(state)}."
     return f"{problem.message} {advice}" if problem else f"Pod {pod.name} is starting."
 
 

@@ -1,11 +1,13 @@
 """Declares the quorum recovery. Its rule reports its own progress."""
 
+from collections.abc import Iterator
 from datetime import datetime
 
 from etcd_operator.api.cluster.recovery import RecoveryStatus
+from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.operation import Operation
 from etcd_operator.controllers.cluster.operations.gates import OperationName
-from etcd_operator.controllers.cluster.operations.recovery.preconditions import is_recovering_quorum
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import LIVE_READ_INTERVAL, is_recovering_quorum
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
@@ -22,8 +24,16 @@ def _status(state: ClusterState) -> RecoveryStatus | None:
     )
 
 
+def _deadlines(state: ClusterState, cluster_status: EtcdClusterStatus) -> Iterator[datetime]:
+    if loss := cluster_status.quorum_lost:
+        yield state.observed.at + LIVE_READ_INTERVAL
+        if loss.expires_at:
+            yield loss.expires_at
+
+
 RECOVERY = Operation(
     name=OperationName.RECOVERY,
     is_active=is_recovering_quorum,
     status_fields=lambda state: {"recovery": _status(state)},
+    deadlines=_deadlines,
 )

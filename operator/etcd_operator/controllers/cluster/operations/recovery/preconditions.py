@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.api.cluster.recovery import QuorumLost, RecoverySpec
+from etcd_operator.api.cluster.recovery import QuorumLost
 from etcd_operator.controllers.cluster.operations.membership.data_loss import (
     DATA_LOSS_REASONS,
     bootstrap_guard_error,
@@ -23,12 +23,13 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
+from etcd_operator.core.confirmation import earliest_confirmation, is_issued_for, new_confirmation_id
 from etcd_operator.core.etcd.model import MemberReport
-from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
-FORCE_FROM_FIELD, ACCEPT_DATA_LOSS_FIELD = "spec.recovery.forceFrom", "spec.recovery.acceptDataLoss"
+FORCE_FROM_FIELD = "spec.recovery.forceFrom"
+CONFIRM_FIELD = "spec.recovery.confirm"
 NO_AGENT_IMAGE_MESSAGE = (
     "The agent image is unknown. Without the agent, etcd would discard the member's latest writes. Set "
     "AGENT_IMAGE on the operator."
@@ -37,6 +38,8 @@ NO_AGENT_IMAGE_MESSAGE = (
 MEMBER_START_TIMEOUT = timedelta(seconds=60)
 #: How long a request can wait for its recovery to start. Later, the user may no longer want to give up the other data.
 REQUEST_TIMEOUT = timedelta(minutes=10)
+#: How often a cluster that awaits a request is read live. The request's time limit counts from the last such read.
+LIVE_READ_INTERVAL = timedelta(minutes=1)
 _NO_QUORUM_WITHOUT_DATA = "Too few members have usable data to form a quorum."
 _UNUSABLE_DATA_REASONS = (*DATA_LOSS_REASONS, Reason.FOREIGN_DATA)
 _REPAIRABLE_REASONS = (
@@ -51,9 +54,73 @@ _REPAIRABLE_REASONS = (
 
 
 def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
-    """Return the quorum loss in the status, or `None` if there is none or a recovery has resolved it."""
+    """Return the quorum loss in the status with its current ID, or `None` if there is none or it is resolved."""
     reported_loss = state.observed.cluster.status.quorum_lost
-    return None if reported_loss is None or _is_resolved(state, reported_loss) else reported_loss
+    if reported_loss is None or _is_resolved(state, reported_loss):
+        return None
+    recovery = state.applied.recovery
+    if recovery is None or not recovery.active:
+        return _with_current_request(state, reported_loss)
+    if is_recovery_withdrawn(state, recovery) and reported_loss.id == recovery.confirmed_id:
+        return _with_new_id(state, reported_loss)
+    return reported_loss
+
+
+def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
+    """Record when a new request expires. Replace the ID of a request that has expired or was withdrawn."""
+    observed = state.observed
+    if not is_issued_for(observed.cluster.metadata, loss.id):
+        return _with_new_id(state, loss)
+    if not observed.cluster.spec.recovery.confirms(loss.id):
+        return _with_new_id(state, loss) if loss.expires_at else loss
+    requested_at = earliest_confirmation(loss.id, observed.unconfirmed) or loss.since
+    expires_at = loss.expires_at or requested_at + REQUEST_TIMEOUT
+    if observed.at >= expires_at:
+        return _with_new_id(state, loss)
+    return loss.model_copy(update={"expires_at": expires_at})
+
+
+def _with_new_id(state: ClusterState, loss: QuorumLost) -> QuorumLost:
+    return QuorumLost(id=_new_id(state), since=loss.since, members=loss.members)
+
+
+def _new_id(state: ClusterState) -> str:
+    return new_confirmation_id(state.observed.cluster.metadata, state.observed.fresh_id)
+
+
+def is_live_read_due(state: ClusterState) -> bool:
+    """Whether the operator must see again that there is no request, so that a later one gets its full time limit."""
+    observed, loss = state.observed, unresolved_quorum_loss(state)
+    if loss is None or observed.cluster.spec.recovery.confirms(loss.id):
+        return False
+    read_at = earliest_confirmation(loss.id, observed.unconfirmed)
+    return read_at is None or observed.at - read_at >= LIVE_READ_INTERVAL
+
+
+def _consent_id(state: ClusterState) -> str | None:
+    """Return the ID that spec.recovery must repeat: that of the active recovery, or else that of the quorum loss."""
+    recovery = state.applied.recovery
+    if recovery is not None and recovery.active:
+        return recovery.confirmed_id
+    loss = unresolved_quorum_loss(state)
+    return loss.id if loss else None
+
+
+def requested_source(state: ClusterState) -> str | None:
+    """Return the member in forceFrom, or `None` unless the request is confirmed for this quorum loss."""
+    request, consent_id = state.observed.cluster.spec.recovery, _consent_id(state)
+    return request.force_from if consent_id and request.confirms(consent_id) else None
+
+
+def accepts_data_loss(state: ClusterState) -> bool:
+    """Whether the user has given up the newer data of other members for this quorum loss."""
+    consent_id = _consent_id(state)
+    return consent_id is not None and state.observed.cluster.spec.recovery.accept_data_loss == consent_id
+
+
+def describe_acceptance(state: ClusterState) -> str:
+    """Return the instruction to accept the loss of data, as part of a sentence."""
+    return f"set spec.recovery.acceptDataLoss to {_consent_id(state) or 'status.quorumLost.id'}"
 
 
 def _is_resolved(state: ClusterState, loss: QuorumLost) -> bool:
@@ -77,7 +144,7 @@ def is_recovering_quorum(state: ClusterState) -> bool:
 def is_recovery_canceled(state: ClusterState) -> bool:
     """Whether a quorum has responded since the members began to stop, which cancels the recovery.
 
-    The cancellation clears status.quorumLost before it removes the recovery record. Otherwise, forceFrom would start
+    The cancellation clears status.quorumLost before it removes the recovery record. Otherwise, the request would start
     another recovery once the members have stopped.
     """
     recovery = state.applied.recovery
@@ -86,54 +153,35 @@ def is_recovery_canceled(state: ClusterState) -> bool:
     return state.membership.confirmed or state.observed.cluster.status.quorum_lost is None
 
 
+def is_recovery_withdrawn(state: ClusterState, recovery: Recovery) -> bool:
+    """Whether the user has withdrawn the request while that still cancels the recovery.
+
+    The cancellation replaces the ID in the status before it removes the recovery record, so that the ID works once.
+    """
+    if recovery.phase != "Stopping" or recovery.irreversible:
+        return False
+    cluster = state.observed.cluster
+    has_new_id = cluster.status.quorum_lost is not None and cluster.status.quorum_lost.id != recovery.confirmed_id
+    return has_new_id or not cluster.spec.recovery.confirms(recovery.confirmed_id)
+
+
 def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
     """Return the value of status.quorumLost. `lost` is whether this reconcile reports the quorum as lost.
 
-    The value stays until a quorum responds. A request that predates the loss is recorded as ignored.
+    The value stays until a quorum responds.
     """
-    reported_loss, recovery = state.observed.cluster.status.quorum_lost, state.applied.recovery
-    request = state.observed.cluster.spec.recovery
+    loss, recovery = unresolved_quorum_loss(state), state.applied.recovery
     if not state.applied.bootstrapped or is_recovery_canceled(state):
         return None
     if is_recovering_quorum(state) and recovery is not None:
-        return reported_loss or QuorumLost(since=datetime.fromisoformat(recovery.quorum_lost_at))
+        recorded_loss = QuorumLost(id=recovery.confirmed_id, since=datetime.fromisoformat(recovery.quorum_lost_at))
+        return loss or state.observed.cluster.status.quorum_lost or recorded_loss
     if state.membership.quorum is Quorum.HEALTHY:
         return None
-    if reported_loss is not None and not _is_resolved(state, reported_loss):
-        return with_current_request(state, reported_loss)
-    if not lost:
-        return None
+    if loss is not None or not lost:
+        return loss
     down = tuple(member.name for member in state.membership.voters if member.down and member.report is None)
-    return _ignore_request(QuorumLost(since=state.observed.at, members=down), request)
-
-
-def with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
-    """Update what the loss records about spec.recovery. A field is no longer ignored once the user has changed it."""
-    cluster = state.observed.cluster
-    now = state.observed.at
-    request = cluster.spec.recovery
-    ignored_member = loss.ignored_force_from if loss.ignored_force_from == request.force_from else None
-    expires_at = None
-    if request.force_from and not ignored_member:
-        expires_at = field_set_at(cluster.metadata, "spec", "recovery", "forceFrom", now=now) + REQUEST_TIMEOUT
-        expires_at = min(expires_at, loss.request_expires_at or expires_at)
-        if now >= expires_at:
-            return _ignore_request(loss, request)
-    update = {
-        "ignored_force_from": ignored_member,
-        "ignored_accept_data_loss": loss.ignored_accept_data_loss if request.accept_data_loss else None,
-        "request_expires_at": expires_at,
-    }
-    return loss.model_copy(update=update)
-
-
-def _ignore_request(loss: QuorumLost, request: RecoverySpec) -> QuorumLost:
-    return QuorumLost(
-        since=loss.since,
-        members=loss.members,
-        ignored_force_from=request.force_from,
-        ignored_accept_data_loss=request.accept_data_loss or None,
-    )
+    return QuorumLost(id=_new_id(state), since=state.observed.at, members=down)
 
 
 def quorum_loss_advice(state: ClusterState) -> str | None:
@@ -200,13 +248,11 @@ def _last_resort_advice(state: ClusterState) -> str | None:
 
 def _survivor_advice(state: ClusterState, best: MemberState, *, is_quorum_ruled_out: bool) -> str:
     """Advise a recovery from a member that responds. Without proof of the loss, it does not suggest acceptDataLoss."""
-    if best.name == state.observed.cluster.spec.recovery.force_from:
+    if best.name == requested_source(state):
         return describe_expected_loss(state, best.name)
     if not is_quorum_ruled_out:
-        return (
-            f"If the failed members are permanently lost, set {FORCE_FROM_FIELD}: {best.name} to recover from that "
-            f"member's data. {describe_expected_loss(state, best.name)}"
-        )
+        command = _recover_command(state, best, accepted=False)
+        return f"If the failed members are permanently lost, run {command}. {describe_expected_loss(state, best.name)}"
     # Newer data on a deleted volume can still be saved, which the rejection of a plain request explains.
     is_newest = _raft_index(best) == max(map(_raft_index, _responding_voters(state)))
     accepted = is_newest and bool(_voters_with_unknown_data(state))
@@ -274,7 +320,7 @@ def describe_expected_loss(state: ClusterState, name: str, *, accepted: bool = F
     report = report_of(state, name)
     if report is None:
         return "The recovery may lose an unknown number of acknowledged writes."
-    accepted = accepted or state.observed.cluster.spec.recovery.accept_data_loss
+    accepted = accepted or accepts_data_loss(state)
     compared = (
         [name] if accepted else [name, *(survivor.name for survivor in survivors(state) if survivor.name != name)]
     )
@@ -304,14 +350,14 @@ def recovery_source_problem(state: ClusterState, name: str) -> str | None:
         return f"Member {name} is a learner, which etcd cannot make the only voter."
     if member.foreign:
         return f"Member {name} serves another etcd cluster's data."
-    if state.observed.cluster.spec.recovery.accept_data_loss:
+    if accepts_data_loss(state):
         return None
     return _newer_data_problem(state, member)
 
 
 def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
     """Explain that another member has or may have newer data, or return `None` if none does."""
-    accept = f"or set {ACCEPT_DATA_LOSS_FIELD} to true"
+    accept = f"or {describe_acceptance(state)}"
     source_report = member.report
     if source_report is None:
         cause = member.unhealthy_message

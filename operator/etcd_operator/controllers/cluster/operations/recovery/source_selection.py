@@ -24,8 +24,9 @@ from etcd_operator.controllers.cluster.operations.common.helper_pods import (
 from etcd_operator.controllers.cluster.operations.common.shutdown import describe_stopping_pod, record_applied_state
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
-    ACCEPT_DATA_LOSS_FIELD,
     NO_AGENT_IMAGE_MESSAGE,
+    accepts_data_loss,
+    describe_acceptance,
 )
 from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import log_comparison_marker, recovery_log_pod
 from etcd_operator.controllers.cluster.resources.records import Recovery
@@ -42,7 +43,7 @@ LOG_READ_RETRY_INTERVAL = timedelta(seconds=30)
 
 def is_comparing(state: ClusterState, recovery: Recovery) -> bool:
     """Whether the survivors' logs still have to be compared."""
-    return bool(recovery.candidates) and not state.observed.cluster.spec.recovery.accept_data_loss
+    return bool(recovery.candidates) and not accepts_data_loss(state)
 
 
 def reads_log(pod: Pod, recovery: Recovery) -> bool:
@@ -86,8 +87,8 @@ def _read_missing_logs(
     ]
     if problems:
         message += (
-            f" {sentences(*problems)} To recover from {recovery.member} without the comparison, set "
-            f"{ACCEPT_DATA_LOSS_FIELD} to true."
+            f" {sentences(*problems)} To recover from {recovery.member} without the comparison, "
+            f"{describe_acceptance(state)}."
         )
     return Plan(steps=steps, waiting=message)
 

@@ -82,7 +82,7 @@ def _stop_members(state: ClusterState, restore: PendingRestore) -> Plan:
     claim_uids = tuple(claim.uid for claim in claims if claim is not None and not claim.is_terminating)
     staging = replace(restore, phase="Staging", staged_claim_uids=(), retained_directories=())
     if claim_uids != restore.staged_claim_uids:
-        retry = replace(staging, directory_id=state.observed.fresh_directory_id)
+        retry = replace(staging, directory_id=state.observed.fresh_id)
         return record_restore(applied, retry, "A staged volume was replaced. Staging the data again.")
     if any(task_of(pod, Purpose.RESTORE) and not pod.is_terminating for pod in pods_using_member_volumes(state)):
         return Plan()  # The deletion of a staging pod was rejected. Stopped members would wait for it indefinitely.

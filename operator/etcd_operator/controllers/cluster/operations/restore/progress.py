@@ -305,7 +305,7 @@ def _starting_message(state: ClusterState, restored: LastRestore) -> str:
         return f"The members are starting with {_describe_data(restored)}. The operator then verifies it."
     return (
         f"The restored cluster has no quorum. {members.unhealthy_message} {_describe_remedies(state)} "
-        "To continue from one member, set spec.recovery.forceFrom."
+        "To continue from one member, set spec.recovery.forceFrom and spec.recovery.confirm."
     )
 
 

@@ -214,7 +214,7 @@ class PreRestoreData(DataSource):
             restored = replace(restored, retained_directories=sort_by_log_position(directories, positions))
         ordered = replace(state.applied, restored=restored)
         member, source = next(iter(rollback_sources(replace(state, applied=ordered)).items()))
-        selection = replace(restore, members=(member,), source=source, directory_id=state.observed.fresh_directory_id)
+        selection = replace(restore, members=(member,), source=source, directory_id=state.observed.fresh_id)
         reason = f"Staging the pre-restore data of {member}, which has the latest log."
         return record_restore(ordered, selection, reason)
 
@@ -253,7 +253,7 @@ class PreRestoreData(DataSource):
             failed = replace(restore, phase="Failed", problem=problem)
             return record_restore(applied, failed, f"The rollback failed. {problem}")
         other, source = next(iter(sources.items()))
-        retry = replace(restore, members=(other,), source=source, directory_id=state.observed.fresh_directory_id)
+        retry = replace(restore, members=(other,), source=source, directory_id=state.observed.fresh_id)
         reason = f"Using the pre-restore data of {other}, because that of {member} cannot be read. {problem}"
         return record_restore(applied, retry, reason)
 
@@ -284,5 +284,5 @@ def _correct_bump(state: ClusterState, restore: PendingRestore, volumes: list[St
         reason = "The cluster's revision has advanced too far since the restore began."
     else:
         return None
-    corrected = replace(_with_bump(state, restore, revision), directory_id=state.observed.fresh_directory_id)
+    corrected = replace(_with_bump(state, restore, revision), directory_id=state.observed.fresh_id)
     return record_restore(state.applied, corrected, f"Recomputing the revision bump. {reason}")

@@ -103,7 +103,7 @@ def _begin(state: ClusterState, source: DataSource) -> Plan | None:
         request_hash=hash_restore_request(source.request),
         phase="Staging",
         since=timestamp(state.observed.at),
-        directory_id=state.observed.fresh_directory_id,
+        directory_id=state.observed.fresh_id,
         members=members,
     )
     return source.begin(restore)
@@ -202,7 +202,7 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
     """Enter the Stopping state, or stage again if the volumes received different backups."""
     backups: set[DownloadedBackup] = {volume.backup for volume in volumes if volume.backup}
     if len(backups) > 1:
-        retry = replace(restore, directory_id=state.observed.fresh_directory_id)
+        retry = replace(restore, directory_id=state.observed.fresh_id)
         return record_restore(state.applied, retry, "The backup changed during the download. Staging it again.")
     applied, backup, previous = state.applied, next(iter(backups), None), state.applied.restored
     stopping = replace(

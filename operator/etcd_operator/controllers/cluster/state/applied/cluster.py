@@ -92,7 +92,7 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
     elif (bootstrap := observed.cluster.status.bootstrap) and bootstrap.cluster_id == evidence.cluster_id:
         spec, bootstrap_id = spec_from_status(observed), bootstrap.id
     else:
-        spec, bootstrap_id = observed.cluster.spec, observed.fresh_directory_id
+        spec, bootstrap_id = observed.cluster.spec, observed.fresh_id
     restart = cluster_record.restart if cluster_record else _restart_annotation(observed)
     template_hash = cluster_record.template_hash if cluster_record else ""
     recovery, restore, restored = recorded_operations(observed)
@@ -398,7 +398,7 @@ def applied_for_new_bootstrap(observed: Observation) -> AppliedCluster:
         spec=spec,
         applied_spec=applied_spec_json(spec),
         members=observed.names.members(spec.members),
-        bootstrap_id=observed.fresh_directory_id,
+        bootstrap_id=observed.fresh_id,
         restart=_restart_annotation(observed),
         wants_access_control=spec.access_control.enabled,
         access=initial_access_record(observed, spec),

@@ -138,7 +138,7 @@ def test_backup_is_advised_for_last_member_with_deleted_claim(gone: tuple[str, .
     message = condition(observed, "Available")[1]
     assert DELETED.format("a-2") + "Save the data with an EtcdBackup first" in message
     assert "No member finds usable data" not in message
-    assert "forceFrom" not in message
+    assert "etcd recover" not in message
 
 
 def test_member_with_deleted_claim_is_not_suggested_for_recovery() -> None:
@@ -149,5 +149,6 @@ def test_member_with_deleted_claim_is_not_suggested_for_recovery() -> None:
     observed = with_answer(replace(observed, agent_image="operator:1"), "a-0", ahead)
     assert recovery_source_problem(make_state(observed), "a-1") == (
         "Member a-0 has newer data (revisions 51 to 60). Its volume is being deleted and is lost when its pod stops. "
-        "Save the data with an EtcdBackup, or set spec.recovery.acceptDataLoss to true to discard the newer data."
+        "Save the data with an EtcdBackup, or set spec.recovery.acceptDataLoss to status.quorumLost.id to discard "
+        "the newer data."
     )

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
-from etcd_operator.api.cluster.recovery import RecoverySpec
+from etcd_operator.api.base import ObjectMeta
+from etcd_operator.api.cluster.recovery import QuorumLost, RecoverySpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Outcome, Plan
 from etcd_operator.controllers.cluster.operations.recovery.force_new_cluster import recovery_rejection_reason
@@ -18,13 +19,16 @@ from etcd_operator.controllers.cluster.resources.config_map import RECOVERY_FILE
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.observation import Observation
+from etcd_operator.core.confirmation import Unconfirmed, new_confirmation_id
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem, sentences
 from support.builders import (
+    FRESH_BOOTSTRAP_ID,
     NAMES,
     NOW,
+    UID,
     annotated,
     answer,
     down,
@@ -53,14 +57,28 @@ DIRECTORY = "/var/lib/etcd/a-peers.ns.svc.cluster.local/first"
 GUARD_ERROR = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
 
 RECOVERY_RULES = ("begin_recovery", "recover_quorum")
+#: The ID of the reported quorum loss, and the one that the operator would issue next.
+LOSS_ID = new_confirmation_id(ObjectMeta(name="a", uid=UID), "loss")
+NEW_ID = new_confirmation_id(ObjectMeta(name="a", uid=UID), FRESH_BOOTSTRAP_ID)
+LOSS: Manifest = {"id": LOSS_ID, "since": SINCE}
 
 
-def with_lost_quorum(*gone: str, named: bool = True, ignored: str | None = None, **recovery: Any) -> Observation:
+def request(member: str, *, accepted: bool = False) -> Manifest:
+    """Return a `spec.recovery` that confirms the reported quorum loss."""
+    return {"forceFrom": member, "confirm": LOSS_ID, "acceptDataLoss": LOSS_ID if accepted else None}
+
+
+def with_lost_quorum(*gone: str, named: bool = True, **recovery: Any) -> Observation:
     """Build three members, of which `gone` lost pod and volume. If `named`, the status records the quorum loss."""
     observed = replace(down(observation(), *gone), agent_image="operator:1")
     observed = without(observed, "claims", *(f"data-{name}" for name in gone))
-    observed = with_status(observed, quorum_lost={"since": SINCE, "ignoredForceFrom": ignored} if named else None)
+    observed = with_reported_loss(observed) if named else observed
     return with_spec(observed, recovery=recovery)
+
+
+def with_reported_loss(observed: Observation) -> Observation:
+    """Add a quorum loss to the status. The operator has just seen it without a request."""
+    return replace(with_status(observed, quorum_lost=LOSS), unconfirmed=Unconfirmed(id=LOSS_ID, at=NOW))
 
 
 def with_status(observed: Observation, **changes: Any) -> Observation:
@@ -92,6 +110,12 @@ def reported_status(observed: Observation) -> EtcdClusterStatus:
     return status_for(state)
 
 
+def reported_loss(observed: Observation) -> QuorumLost:
+    loss = reported_status(observed).quorum_lost
+    assert loss is not None
+    return loss
+
+
 def condition(observed: Observation, type_: str) -> tuple[str, str]:
     result = next(entry for entry in reported_status(observed).conditions if entry.type == type_)
     return result.reason, result.message
@@ -109,7 +133,7 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
     assert "loses writes after revision 50 that did not reach a-2" in message
     quorum_lost = reported_status(observed).quorum_lost
     assert quorum_lost is not None
-    assert (quorum_lost.since, quorum_lost.members, quorum_lost.ignored_force_from) == (NOW, ("a-0", "a-1"), None)
+    assert (quorum_lost.since, quorum_lost.members, quorum_lost.id) == (NOW, ("a-0", "a-1"), NEW_ID)
 
 
 def test_checking_the_volumes_is_advised_before_a_restore() -> None:
@@ -124,16 +148,14 @@ def test_quorum_loss_is_recorded_until_quorum_returns() -> None:
     observed = with_lost_quorum("a-0", "a-1")
     assert (quorum_lost := reported_status(observed).quorum_lost) is not None
     assert f"{quorum_lost.since:%H:%M}" == "11:00"
-    assert reported_status(with_status(observation(), quorum_lost={"since": SINCE})).quorum_lost is None
+    assert reported_status(with_status(observation(), quorum_lost=LOSS)).quorum_lost is None
 
 
 def test_force_from_is_reported_as_ignored_with_quorum() -> None:
     reason, message = condition(observation(recovery={"forceFrom": "a-2"}), "Progressing")
     assert reason == "Reconciled"
     assert "spec.recovery.forceFrom: a-2 has no effect while there is a quorum" in message
-    lost_again = with_status(
-        observation(recovery={"forceFrom": "a-2"}), quorum_lost={"since": SINCE, "ignoredForceFrom": "a-2"}
-    )
+    lost_again = with_status(observation(recovery={"forceFrom": "a-2"}), quorum_lost=LOSS)
     assert condition(lost_again, "Progressing")[0] == "Reconciled"
 
 
@@ -144,47 +166,70 @@ def test_recovery_does_not_start_without_request() -> None:
 
 
 def test_recovery_is_not_suggested_when_no_member_responds() -> None:
-    assert "forceFrom" not in condition(with_lost_quorum("a-0", "a-1", "a-2"), "Available")[1]
+    assert "etcd recover" not in condition(with_lost_quorum("a-0", "a-1", "a-2"), "Available")[1]
 
 
 # --- requesting recovery ----------------------------------------------------------------------------------------------
 
 
 def test_request_is_recorded_before_members_stop() -> None:
-    step = recovery_step(with_lost_quorum("a-0", "a-1", forceFrom="a-2"))
+    step = recovery_step(with_lost_quorum("a-0", "a-1", **request("a-2")))
     assert isinstance(step, Apply)
     assert step.manifest["kind"] == "ConfigMap"
-    fields = {"quorumLostAt": SINCE, "member": "a-2", "phase": "Stopping", "revision": 50}
+    fields = {"quorumLostAt": SINCE, "confirmedId": LOSS_ID, "member": "a-2", "phase": "Stopping", "revision": 50}
     assert record_of(step.manifest).items() >= fields.items()
     assert "candidates" not in record_of(step.manifest), "no other member remains"
     assert set(step.manifest["data"]) == {"a-0.yaml", "a-1.yaml", "a-2.yaml"}
     assert "The recovery loses writes after revision 50 that did not reach a-2" in step.reason
 
 
-def test_force_from_set_before_loss_is_ignored() -> None:
-    observed = with_lost_quorum("a-0", "a-1", named=False, forceFrom="a-2")
+def test_request_from_before_the_loss_is_ignored() -> None:
+    observed = with_lost_quorum("a-0", "a-1", named=False, **request("a-2"))
     assert plan_for(observed).rule not in RECOVERY_RULES
-    assert (quorum_lost := reported_status(observed).quorum_lost) is not None
-    assert quorum_lost.ignored_force_from == "a-2"
-    observed = with_lost_quorum("a-0", "a-1", ignored="a-2", forceFrom="a-2")
-    assert plan_for(observed).rule not in RECOVERY_RULES
-    assert condition(observed, "Progressing")[0] == "RecoveryRejected"
-    assert "remove the field and set it again" in condition(observed, "Progressing")[1]
+    assert reported_loss(observed).id == NEW_ID
 
 
-def test_force_from_takes_effect_when_set_again() -> None:
-    taken_out = with_lost_quorum("a-0", "a-1", ignored="a-2")
-    assert (quorum_lost := reported_status(taken_out).quorum_lost) is not None
-    assert quorum_lost.ignored_force_from is None
-    assert plan_for(with_lost_quorum("a-0", "a-1", forceFrom="a-2")).rule == "begin_recovery"
+@pytest.mark.parametrize("confirm", [None, "", "typo", "true"])
+def test_request_without_the_id_is_rejected_and_keeps_the_id(confirm: str | None) -> None:
+    observed = with_lost_quorum("a-0", "a-1", forceFrom="a-2", confirm=confirm, acceptDataLoss=LOSS_ID)
+    assert plan_for(observed).rule not in RECOVERY_RULES
+    reason, message = condition(observed, "Progressing")
+    assert reason == "RecoveryRejected"
+    assert message.endswith(f"run 'kubectl etcd recover a -n ns', or set spec.recovery.confirm to {LOSS_ID}.")
+    assert (reported_loss(observed).id, reported_loss(observed).expires_at) == (LOSS_ID, None)
+
+
+def test_request_expires_after_the_last_read_that_lacked_it() -> None:
+    read_at = NOW - timedelta(minutes=1)
+    observed = with_lost_quorum("a-0", "a-1", **request("a-2"))
+    observed = replace(observed, unconfirmed=Unconfirmed(id=LOSS_ID, at=read_at))
+    assert reported_loss(observed).expires_at == read_at + timedelta(minutes=10)
+
+
+def test_request_for_a_recent_loss_survives_a_restart_of_the_operator() -> None:
+    observed = replace(with_lost_quorum("a-0", "a-1", **request("a-2")), unconfirmed=None)
+    observed = with_status(observed, quorum_lost={"id": LOSS_ID, "since": NOW - timedelta(minutes=9)})
+    assert plan_for(observed).rule == "begin_recovery"
+
+
+def test_expired_request_is_told_the_new_id() -> None:
+    observed = with_status(with_lost_quorum("a-0", "a-1", **request("a-2")), quorum_lost=LOSS | {"expiresAt": NOW})
+    assert (reported_loss(observed).id, reported_loss(observed).expires_at) == (NEW_ID, None)
+    assert condition(observed, "Progressing")[1].endswith(f"set spec.recovery.confirm to {NEW_ID}.")
+
+
+@pytest.mark.parametrize("removed", ["forceFrom", "confirm"])
+def test_withdrawn_request_retires_its_id(removed: str) -> None:
+    observed = with_lost_quorum("a-0", "a-1", **request("a-2") | {removed: None})
+    observed = with_status(observed, quorum_lost=LOSS | {"expiresAt": NOW + timedelta(minutes=5)})
+    assert reported_loss(observed).id == NEW_ID
 
 
 def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
-    named = {"quorum_lost": {"since": SINCE}}
-    healthy = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2")
+    healthy = with_recovery_spec(with_reported_loss(observation()), **request("a-2"))
     assert plan_for(healthy).rule not in RECOVERY_RULES
     assert not recovery_rejection_reason(make_state(healthy))
-    unknown = with_recovery_spec(with_status(observation(), **named), forceFrom="a-2", acceptDataLoss=True)
+    unknown = with_recovery_spec(with_reported_loss(observation()), **request("a-2", accepted=True))
     for member in ("a-0", "a-1"):
         unknown = with_answer(unknown, member, no_response())
     unknown = with_answer(unknown, "a-2", leaderless(answer(make_applied(), "a-2")))
@@ -200,7 +245,7 @@ def test_recovery_is_refused_unless_quorum_is_known_lost() -> None:
     ],
 )
 def test_unusable_source_is_refused_despite_accept_data_loss(asked: str, why: str) -> None:
-    observed = with_lost_quorum("a-0", "a-1", forceFrom=asked, acceptDataLoss=True)
+    observed = with_lost_quorum("a-0", "a-1", **request(asked, accepted=True))
     assert plan_for(observed).rule not in RECOVERY_RULES
     assert why in condition(observed, "Progressing")[1]
 
@@ -216,24 +261,24 @@ def test_a_member_whose_directory_is_empty_is_refused() -> None:
 
 def test_unreachable_member_with_data_requires_accept_data_loss() -> None:
     observed = with_object(
-        with_lost_quorum("a-0", "a-1", forceFrom="a-2"), "claims", observation().objects.claims["data-a-1"].raw
+        with_lost_quorum("a-0", "a-1", **request("a-2")), "claims", observation().objects.claims["data-a-1"].raw
     )
     assert plan_for(observed).rule not in RECOVERY_RULES
     message = recovery_rejection_reason(make_state(observed)) or ""
     assert "a-1 may have newer data but does not respond. Pod a-1 is missing." in message
     assert "delete" not in message.lower()
     assert "The recovery loses writes after revision 50 that did not reach a-2, even if they reached a-1" in message
-    assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "begin_recovery"
+    assert plan_for(with_recovery_spec(observed, **request("a-2", accepted=True))).rule == "begin_recovery"
 
 
 def test_corrupt_member_is_not_skipped_without_accept_data_loss() -> None:
     """Its log can be intact. etcd also reports an invalid database if the disk fails to read it."""
     log = '{"level":"panic","msg":"failed to open database","error":"invalid database"}'
-    observed = with_pod(with_lost_quorum("a-0", forceFrom="a-2"), "a-1", state=terminated(log), ready=False)
+    observed = with_pod(with_lost_quorum("a-0", **request("a-2")), "a-1", state=terminated(log), ready=False)
     observed = with_pod(observed, "a-2", ready=False)
     observed = with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_applied(), "a-2")))
     assert "a-1 may have newer data" in (recovery_rejection_reason(make_state(observed)) or "")
-    assert plan_for(with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)).rule == "begin_recovery"
+    assert plan_for(with_recovery_spec(observed, **request("a-2", accepted=True))).rule == "begin_recovery"
 
 
 def test_lagging_source_requires_accept_data_loss() -> None:
@@ -242,12 +287,12 @@ def test_lagging_source_requires_accept_data_loss() -> None:
     observed = without(observation(members=5), "claims", *(f"data-a-{i}" for i in (0, 3, 4)))
     observed = replace(observed, answers={}, agent_image="operator:1")
     observed = with_answer(with_answer(down(observed, "a-0", "a-3", "a-4"), "a-2", behind), "a-1", ahead)
-    observed = with_status(observed, quorum_lost={"since": SINCE})
+    observed = with_reported_loss(observed)
     assert "a-1 has newer data (revisions 41 to 45). Set spec.recovery.forceFrom to a-1" in (
         recovery_source_problem(make_state(observed), "a-2") or ""
     )
     assert not recovery_source_problem(make_state(observed), "a-1")
-    accepted = with_recovery_spec(observed, forceFrom="a-2", acceptDataLoss=True)
+    accepted = with_recovery_spec(observed, **request("a-2", accepted=True))
     lost = "The recovery loses writes after revision 40 that did not reach a-2, even if they reached a-1"
     assert lost in recovery_step(accepted).reason
 
@@ -258,14 +303,14 @@ def two_of_five(**recovery: Any) -> Observation:
     observed = down(replace(observed, answers={}, agent_image="operator:1"), "a-0", "a-3", "a-4")
     for name in ("a-1", "a-2"):
         observed = with_answer(observed, name, leaderless(answer(make_applied(members=5), name)))
-    return with_recovery_spec(with_status(observed, quorum_lost={"since": SINCE}), **recovery)
+    return with_recovery_spec(with_reported_loss(observed), **recovery)
 
 
 def test_survivor_logs_are_compared_unless_data_loss_is_accepted() -> None:
-    step = recovery_step(two_of_five(forceFrom="a-2"))
+    step = recovery_step(two_of_five(**request("a-2")))
     assert record_of(step.manifest)["candidates"] == ["a-1", "a-2"]
     assert "did not reach a-2 or a-1." in step.reason
-    accepted = recovery_step(two_of_five(forceFrom="a-2", acceptDataLoss=True))
+    accepted = recovery_step(two_of_five(**request("a-2", accepted=True)))
     assert "did not reach a-2, even if they reached a-1" in accepted.reason
 
 
@@ -273,7 +318,7 @@ def test_survivor_logs_are_compared_unless_data_loss_is_accepted() -> None:
 
 
 def recovery(state: Any, member: str = "a-2") -> Recovery:
-    return Recovery(quorum_lost_at=SINCE, member=member, phase=state, revision=50)
+    return Recovery(quorum_lost_at=SINCE, confirmed_id=LOSS_ID, member=member, phase=state, revision=50)
 
 
 def recovery_in_state(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[str, ...] = ("a-2",)) -> Observation:
@@ -281,7 +326,7 @@ def recovery_in_state(state: Any, *, pods: tuple[str, ...] = (), claims: tuple[s
     applied = replace(with_ca_digests(make_applied()), recovery=recovery(state))
     if state != "Stopping":
         applied = replace(applied, members=("a-2",), member_records={"a-2": applied.member_records["a-2"]})
-    observed = with_lost_quorum("a-0", "a-1", forceFrom="a-2")
+    observed = with_lost_quorum("a-0", "a-1", **request("a-2"))
     missing = [name for name in ("a-0", "a-1", "a-2") if name not in pods]
     observed = without(replace(observed, answers={}), "pods", *missing)
     for claim in claims:
@@ -326,10 +371,22 @@ def test_recovery_waits_for_any_pod_that_mounts_member_volume() -> None:
     assert plan_for(with_object(recovery_in_state("Stopping"), "other_pods", unowned)).waiting
 
 
-def test_recovery_can_be_canceled_while_stopping() -> None:
-    step = recovery_step(with_recovery_spec(recovery_in_state("Stopping")))
+@pytest.mark.parametrize("removed", ["forceFrom", "confirm"])
+@pytest.mark.parametrize("is_applied_again", [False, True])
+def test_recovery_can_be_canceled_while_stopping(removed: str, is_applied_again: bool) -> None:
+    observed = with_recovery_spec(recovery_in_state("Stopping"), **request("a-2") | {removed: None})
+    assert plan_for(observed).steps == (), "the status must first retire the ID"
+    assert reported_loss(observed).id == NEW_ID
+    observed = with_status(observed, quorum_lost=LOSS | {"id": NEW_ID})
+    step = recovery_step(with_recovery_spec(observed, **request("a-2")) if is_applied_again else observed)
     assert "recovery" not in record_fields(step.manifest)
-    assert "forceFrom was removed" in step.reason
+    assert "its request was withdrawn" in step.reason
+
+
+def test_started_recovery_does_not_expire() -> None:
+    observed = with_status(recovery_in_state("Stopping"), quorum_lost=LOSS | {"expiresAt": NOW})
+    assert reported_loss(observed).id == LOSS_ID
+    assert record_of(recovery_step(observed).manifest)["phase"] == "ForcingNewCluster"
 
 
 def test_recovery_is_canceled_when_quorum_returns() -> None:
@@ -348,7 +405,7 @@ def test_canceled_request_does_not_apply_to_next_loss() -> None:
     after = with_object(stopped, "config_maps", live(step.manifest))
     assert plan_for(after).rule not in RECOVERY_RULES
     assert (quorum_lost := reported_status(after).quorum_lost) is not None
-    assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
+    assert (quorum_lost.since, quorum_lost.id) == (NOW, NEW_ID)
 
 
 def test_source_becomes_only_recorded_member_after_pods_stop() -> None:
@@ -391,7 +448,7 @@ def test_recovery_pod_forces_new_cluster() -> None:
 
 
 def test_recovery_requires_agent_image() -> None:
-    asked = replace(with_lost_quorum("a-0", "a-1", forceFrom="a-2"), agent_image="")
+    asked = replace(with_lost_quorum("a-0", "a-1", **request("a-2")), agent_image="")
     assert plan_for(asked).rule not in RECOVERY_RULES
     assert "Set AGENT_IMAGE" in condition(asked, "Progressing")[1]
     plan = plan_for(replace(with_source_claim_marked(recovery_in_state("ForcingNewCluster")), agent_image=""))
@@ -463,18 +520,18 @@ def test_failed_start_after_recovery_is_a_new_quorum_loss() -> None:
         observed, "pods", pod("a-2", created=f"{NOW - timedelta(minutes=2):%Y-%m-%dT%H:%M:%SZ}", ready=False)
     )
     assert (quorum_lost := reported_status(late).quorum_lost) is not None
-    assert (quorum_lost.since, quorum_lost.ignored_force_from) == (NOW, "a-2")
+    assert (quorum_lost.since, quorum_lost.id) == (NOW, NEW_ID)
     assert plan_for(late).rule not in RECOVERY_RULES
 
 
 def test_changing_source_requires_accept_data_loss() -> None:
     observed = with_recovery_spec(
-        with_source_claim_marked(recovery_in_state("ForcingNewCluster", claims=("a-1", "a-2"))), forceFrom="a-1"
+        with_source_claim_marked(recovery_in_state("ForcingNewCluster", claims=("a-1", "a-2"))), **request("a-1")
     )
     assert "can no longer be read" in (recovery_rejection_reason(make_state(observed)) or "")
-    accepted = with_recovery_spec(observed, forceFrom="a-1", acceptDataLoss=True)
+    accepted = with_recovery_spec(observed, **request("a-1", accepted=True))
     step = recovery_step(accepted)
-    fields = {"quorumLostAt": SINCE, "member": "a-1", "phase": "Stopping", "irreversible": True}
+    fields = {"quorumLostAt": SINCE, "confirmedId": LOSS_ID, "member": "a-1", "phase": "Stopping", "irreversible": True}
     assert record_of(step.manifest) == fields
 
 
@@ -493,7 +550,7 @@ def test_recovery_record_is_read_from_stateful_set_without_config_map() -> None:
 
 
 def test_nothing_is_done_while_paused() -> None:
-    observed = with_spec(with_lost_quorum("a-0", "a-1"), paused=True, recovery={"forceFrom": "a-2"})
+    observed = with_spec(with_lost_quorum("a-0", "a-1"), paused=True, recovery=request("a-2"))
     assert plan_for(observed).rule == "wait_when_paused"
 
 
@@ -546,9 +603,9 @@ def test_summary_of_a_blocked_recovery_gives_the_cause() -> None:
 
 
 def test_summary_says_why_a_requested_recovery_has_not_started() -> None:
-    state = make_state(with_lost_quorum("a-0", "a-1", forceFrom="a-2"))
+    state = make_state(with_lost_quorum("a-0", "a-1", **request("a-2")))
     rejection = Problem(reason="Forbidden", message="Cannot apply Pod a-2-recovery: exceeded quota.")
     ready = ready_condition(state, Outcome(plan=Plan(), rejection=rejection))
     assert ready.message.startswith("The quorum is lost.")
     assert ready.message.endswith(f"The quorum recovery is blocked. {rejection.message}")
-    assert "set spec.recovery.forceFrom" not in ready.message
+    assert "kubectl etcd recover" not in ready.message

@@ -1,6 +1,8 @@
 """Tests each guard of the quorum recovery on its own."""
 
 import json
+from dataclasses import replace
+from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.steps import Annotate
 from etcd_operator.controllers.cluster.operations.recovery.force_new_cluster import begin_recovery, recover_quorum
@@ -11,6 +13,7 @@ from etcd_operator.controllers.cluster.operations.recovery.preconditions import 
     unresolved_quorum_loss,
 )
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.kube.names import TASK_ANNOTATION, Manifest
 from support import given
@@ -18,15 +21,18 @@ from support.builders import EARLIER, NAMES, NOW, make_applied, member_list, pod
 from support.guards import Change, assert_causes, assert_prevents, cases, steps_of, written
 from support.helpers import agent_result
 from unit.controllers.cluster.operations.recovery.test_force_new_cluster import (
+    LOSS,
+    LOSS_ID,
     SINCE,
     live_recovery_pod,
     recovery_in_state,
+    request,
     with_lost_quorum,
     with_source_claim_marked,
 )
 
-REQUESTED = given.cluster(with_lost_quorum, "a-0", "a-1", forceFrom="a-2")
-ACCEPTED = given.spec(recovery={"forceFrom": "a-2", "acceptDataLoss": True})
+REQUESTED = given.cluster(with_lost_quorum, "a-0", "a-1", **request("a-2"))
+ACCEPTED = given.spec(recovery=request("a-2", accepted=True))
 STOPPED = given.cluster(recovery_in_state, "Stopping", claims=("a-1", "a-2"))
 POD = NAMES.recovery_pod("a-2")
 
@@ -45,8 +51,12 @@ def next_record(state: ClusterState) -> Manifest:
 
 
 @cases(
-    expired=given.status(quorum_lost={"since": SINCE, "requestExpiresAt": NOW}),
-    earlier_consent=given.status(quorum_lost={"since": SINCE, "ignoredAcceptDataLoss": True}),
+    expired=given.status(quorum_lost=LOSS | {"expiresAt": NOW}),
+    other_id=given.spec(recovery=request("a-2", accepted=True) | {"confirm": "earlier"}),
+    status_of_another_object=given.metadata(uid="recreated"),
+    operator_restarted=given.edit(replace, unconfirmed=None),
+    operator_was_absent=given.edit(replace, unconfirmed=Unconfirmed(id=LOSS_ID, at=NOW - timedelta(minutes=10))),
+    id_was_not_seen=given.edit(replace, unconfirmed=Unconfirmed(id="other", at=NOW)),
     in_memory=given.IN_MEMORY,
     learner=given.member("a-2", list_entry=member_list(make_applied(), learners=["a-2"]).members[2]),
     foreign=given.member("a-2", foreign=True),
@@ -61,24 +71,30 @@ def test_recovery_from_a_silent_member_needs_consent() -> None:
     assert_prevents(given.silent("a-2"), begin_recovery, REQUESTED)
 
 
+def test_acceptance_of_an_earlier_loss_does_not_count() -> None:
+    earlier = given.spec(recovery=request("a-2") | {"acceptDataLoss": "earlier"})
+    assert_prevents(earlier, begin_recovery, REQUESTED + ACCEPTED + given.silent("a-2"))
+
+
 def test_foreign_member_is_no_survivor() -> None:
     assert_prevents(given.member("a-2", foreign=True), survivors, REQUESTED)
 
 
 @cases(
-    no_consent=given.spec(recovery={"forceFrom": "a-1"}),
+    no_consent=given.spec(recovery=request("a-1")),
+    earlier_consent=given.spec(recovery=request("a-1") | {"acceptDataLoss": "earlier"}),
     no_claim=given.missing("claims", "data-a-1"),
     deleted_claim=given.deleted_claim("a-1"),
     other_cluster=given.claim_record("a-1", cluster_id="abc"),
     switching=given.record("recovery", phase="Switching"),
 )
 def test_source_does_not_change(change: Change) -> None:
-    base = STOPPED + given.spec(recovery={"forceFrom": "a-1", "acceptDataLoss": True})
+    base = STOPPED + given.spec(recovery=request("a-1", accepted=True))
     assert_prevents(change, lambda state: next_record(state).get("member") == "a-1", base)
 
 
 def test_change_of_source_keeps_the_recovery_irreversible() -> None:
-    base = STOPPED + given.spec(recovery={"forceFrom": "a-1", "acceptDataLoss": True})
+    base = STOPPED + given.spec(recovery=request("a-1", accepted=True))
     assert_causes(
         given.record("recovery", irreversible=True), lambda state: next_record(state).get("irreversible"), base
     )
@@ -158,7 +174,7 @@ def test_revision_bump_does_not_begin(change: Change) -> None:
     deleted_claim=given.deleted_claim("a-2"),
     unreserved_directory=given.claim_record("a-2", old_data=None),
     record_not_stored=given.record("recovery", revision_bump=1),
-    skipped=given.spec(recovery={"forceFrom": "a-2", "skipRevisionBump": True}),
+    skipped=given.spec(recovery=request("a-2") | {"skipRevisionBump": True}),
 )
 def test_member_does_not_switch_to_the_bumped_copy(change: Change) -> None:
     base = (
@@ -177,7 +193,7 @@ def test_recovery_completes_only_after_the_cluster_id_is_recorded() -> None:
 
 
 def test_chosen_source_is_kept() -> None:
-    base = STOPPED + given.spec(recovery={"forceFrom": "a-1", "acceptDataLoss": True})
+    base = STOPPED + given.spec(recovery=request("a-1", accepted=True))
     assert_prevents(ACCEPTED, lambda state: next_record(state)["phase"] == "Stopping", base)
 
 
@@ -193,7 +209,7 @@ def test_recovery_counts_as_active() -> None:
 
 
 def test_pods_of_the_recovery_are_checked_first() -> None:
-    base = REQUESTED + given.spec(recovery={"forceFrom": "a-2", "skipRevisionBump": True})
+    base = REQUESTED + given.spec(recovery=request("a-2") | {"skipRevisionBump": True})
     assert_causes(
         ACCEPTED, lambda state: (plan := begin_recovery(state)) and "--bump-revision" in str(plan.checks), base
     )

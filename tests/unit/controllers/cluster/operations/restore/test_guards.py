@@ -233,7 +233,9 @@ def test_restore_is_not_confirmed(change: Change) -> None:
     restored=given.record("restored", revision=900),
     before_restore=given.record("restored", revision_before=900),
     recovered=given.applied(
-        recovery=Recovery(quorum_lost_at=EARLIER, member="a-0", phase="Completed", revision_bump=900)
+        recovery=Recovery(
+            quorum_lost_at=EARLIER, confirmed_id="loss", member="a-0", phase="Completed", revision_bump=900
+        )
     ),
 )
 def test_recorded_revision_counts_for_the_bump(change: Change) -> None:
@@ -242,7 +244,9 @@ def test_recorded_revision_counts_for_the_bump(change: Change) -> None:
 
 
 @cases(
-    recovery=given.applied(recovery=Recovery(quorum_lost_at=EARLIER, member="a-0", phase="Stopping")),
+    recovery=given.applied(
+        recovery=Recovery(quorum_lost_at=EARLIER, confirmed_id="loss", member="a-0", phase="Stopping")
+    ),
     deleted_claim=given.deleted_claim("a-1"),
     earlier_attempt=given.record("restore", directory_id="other"),
     member_moved=given.edit(with_pod, "a-1", node="other"),
