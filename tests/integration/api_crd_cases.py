@@ -139,10 +139,10 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "spec.tls.client",
         "issuerRef is required if mode is Issuer, and must be omitted otherwise",
     ),
-    "caSecretRef without Issuer mode": (
-        {"tls": {"client": {"caSecretRef": {"name": "roots"}}}},
+    "caRef without Issuer mode": (
+        {"tls": {"client": {"caRef": {"name": "roots"}}}},
         "spec.tls.client",
-        "caSecretRef must be omitted unless mode is Issuer",
+        "caRef must be omitted unless mode is Issuer",
     ),
     "external issuer without its group": (
         {"tls": {"peer": {"mode": "Issuer", "issuerRef": {"name": "corp", "kind": "AWSPCAIssuer"}}}},

@@ -75,7 +75,7 @@ def ready_migration_status() -> Manifest:
         "observedGeneration": 1,
         "phase": "ReadyForCutover",
         "message": "The checks passed.",
-        "source": {**source, "leases": 2, "authEnabled": False, "checkedAt": days(0)},
+        "source": {**source, "leases": 2, "authenticationEnabled": False, "checkedAt": days(0)},
         "estimatedDowntime": "25s",
         "cutoverID": "first",
     }

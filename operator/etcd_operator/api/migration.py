@@ -152,7 +152,7 @@ class SourceStatus(ApiModel):
     """etcd revision."""
     leases: int
     """Number of leases."""
-    auth_enabled: bool
+    authentication_enabled: bool
     """Whether etcd's authentication is enabled."""
     endpoints: Annotated[tuple[ShortText, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] = ()
     """Client URLs that a cutover uses."""

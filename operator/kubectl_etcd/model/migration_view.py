@@ -47,7 +47,7 @@ def _facts(migration: EtcdMigration, now: datetime) -> Iterator[tuple[str, Text 
     if source:
         yield "Version", f"etcd {source.version}, cluster ID {source.cluster_id}, members: {source.members}"
         yield "Data", f"{source.size}, keys: {source.keys}, leases: {source.leases}, revision: {source.revision}"
-        yield "Authentication", "enabled" if source.auth_enabled else "disabled"
+        yield "Authentication", "enabled" if source.authentication_enabled else "disabled"
         yield "Checked", relative(source.checked_at, now)
     yield "Target", f"EtcdCluster {migration.spec.cluster_ref.name}"
     if status.binding:

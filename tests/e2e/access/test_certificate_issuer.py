@@ -105,7 +105,7 @@ def test_helpers_and_bindings_work_after_a_switch_to_an_issuer(etcd: Etcd, cert_
     cert_manager.apply_issuer("corp", ca, kind="ClusterIssuer", knows_root=False)
     cert_manager.start()
     source = {"mode": "Issuer", "issuerRef": {"name": "corp", "kind": "ClusterIssuer"}}
-    roots = {"caSecretRef": {"name": "roots"}}
+    roots = {"caRef": {"name": "roots"}}
     metadata = {"name": "roots", "namespace": etcd.namespace}
     data = {"ca.crt": ca.root.cert_pem.decode()}
     etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})

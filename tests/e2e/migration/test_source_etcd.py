@@ -70,7 +70,7 @@ def check_preflight_changes_nothing(migration: Migration, source: Etcdctl) -> No
     status = migration.start("--endpoints", service, "--user", "root", stdin=f"{ROOT_PASSWORD}\n")
     assert status["phase"] == "ReadyForCutover"
     facts = status["source"]
-    assert (facts["keys"], facts["leases"], facts["authEnabled"]) == (2, 1, True)
+    assert (facts["keys"], facts["leases"], facts["authenticationEnabled"]) == (2, 1, True)
     assert facts["revision"] == before["revision"]
     assert status["estimatedDowntime"] in migration.run("status")
     assert contents(source) == before

@@ -46,7 +46,12 @@ async def canceling_migration(source: ForeignEtcd) -> Manifest:
     facts = {"version": "3.7.3", "members": 1, "size": "1Mi", "keys": 0, "revision": 1, "leases": 0, "checkedAt": NOW}
     status = {
         "phase": "Canceling",
-        "source": {**facts, "clusterID": await source.cluster_id(), "authEnabled": True, "endpoints": source.urls},
+        "source": {
+            **facts,
+            "clusterID": await source.cluster_id(),
+            "authenticationEnabled": True,
+            "endpoints": source.urls,
+        },
         "attempt": {"id": "attempt", "fenceID": hex_id(FENCE.member_id), "startedAt": NOW, "copyStartedAt": NOW},
     }
     spec = {"source": {"endpoints": source.urls, **references}, "clusterRef": {"name": "a"}}

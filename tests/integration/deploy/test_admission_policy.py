@@ -175,7 +175,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "PersistentVolumeClaim", with_store(volume={"claimName": "data-theirs-0"})
     yield "from a store on a PersistentVolumeClaim", with_data_from_claim()
     yield "Secret theirs", with_tls(mode="Provided", secretRef=THEIRS)
-    yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caSecretRef=THEIRS)
+    yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caRef=THEIRS)
     for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
         yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
     yield "Secret b-client", with_cluster_spec(clients=[{"name": "web"}])
@@ -228,7 +228,7 @@ def allowed_objects() -> Iterator[Manifest]:
         yield resource(kind, store={"volume": {"claimName": "mine"}})
     yield resource("EtcdRestore", None, **uploaded_for("a"))
     yield from with_identity(MINE)
-    for tls in (PROVIDED, {**ISSUED, "caSecretRef": MINE}, {"mode": "Disabled"}):
+    for tls in (PROVIDED, {**ISSUED, "caRef": MINE}, {"mode": "Disabled"}):
         yield merged(resource("EtcdCluster", tls={"client": tls, "peer": tls}), {"metadata": {"name": "a"}})
     yield from with_tls(mode="Managed")
     yield resource("EtcdCluster", bootstrap={"from": {"backupRef": MINE}})
@@ -319,7 +319,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
         {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "verbs": ["update"]},
         {"apiGroups": ["cert-manager.io"], "resources": ["certificaterequests"], "verbs": ["create"]},
     ]
-    side = {"mode": "Issuer", "issuerRef": THEIRS, "caSecretRef": THEIRS}
+    side = {"mode": "Issuer", "issuerRef": THEIRS, "caRef": THEIRS}
     source = {"from": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}
     spec = {"image": {"pullSecrets": [THEIRS]}, "bindingNamespaces": ["home"], "bootstrap": source}
     async with tenancy.user(kube, rules) as user:
@@ -513,8 +513,8 @@ async def test_change_that_can_destroy_data_requires_the_client_secret(
         (None, ISSUED),
         ({**PROVIDED, "secretRef": THEIRS}, PROVIDED),
         ({**ISSUED, "issuerRef": THEIRS}, ISSUED),
-        (ISSUED, {"caSecretRef": MINE}),
-        ({**ISSUED, "caSecretRef": THEIRS}, {"caSecretRef": None}),
+        (ISSUED, {"caRef": MINE}),
+        ({**ISSUED, "caRef": THEIRS}, {"caRef": None}),
         (PROVIDED, None),
     ],
 )

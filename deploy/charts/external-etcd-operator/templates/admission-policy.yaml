@@ -136,7 +136,7 @@ spec:
     expression: >-
       ['client', 'peer'].exists(side,
       variables.cluster.?tls[?side].?mode.orValue('Managed') != variables.oldCluster.?tls[?side].?mode.orValue('Managed')
-      || ['secretRef', 'issuerRef', 'caSecretRef'].exists(field,
+      || ['secretRef', 'issuerRef', 'caRef'].exists(field,
       variables.cluster.?tls[?side][?field] != variables.oldCluster.?tls[?side][?field]))
   # A user who may read one client's Secret must not be able to widen that client's access.
   - name: changesClients
@@ -191,7 +191,7 @@ spec:
   - name: secrets
     expression: >-
       (variables.tls.map(tls, has(tls.secretRef), tls.secretRef)
-      + variables.tls.map(tls, has(tls.caSecretRef), tls.caSecretRef)
+      + variables.tls.map(tls, has(tls.caRef), tls.caRef)
       + variables.backends.map(backend, has(backend.credentialsRef), backend.credentialsRef)
       + variables.backends.map(backend, has(backend.caRef), backend.caRef)
       + variables.encryption.map(keys, has(keys.identityRef), keys.identityRef)

@@ -25,7 +25,7 @@ _SOURCE_RULES = (
         "(self.mode == 'Issuer') == has(self.issuerRef)",
         "issuerRef is required if mode is Issuer, and must be omitted otherwise",
     ),
-    Rule("self.mode == 'Issuer' || !has(self.caSecretRef)", "caSecretRef must be omitted unless mode is Issuer"),
+    Rule("self.mode == 'Issuer' || !has(self.caRef)", "caRef must be omitted unless mode is Issuer"),
 )
 
 
@@ -91,7 +91,7 @@ class _CertificateSource(ApiModel):
 
     Changing the issuer or its root CA starts a CA rotation.
     """
-    ca_secret_ref: LocalObjectReference | None = None
+    ca_ref: LocalObjectReference | None = None
     """Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
 
     If it is set, certificates from other CAs are rejected.

@@ -56,7 +56,7 @@ class Reason(StrEnum):
 
     # The agent cannot update a control plane node.
     INVALID_SPEC = "InvalidSpec"
-    AGENT_IMAGE_UNKNOWN = "AgentImageUnknown"
+    IMAGE_UNKNOWN = "ImageUnknown"
     AGENT_STUCK = "AgentStuck"
     AGENT_FAILED = "AgentFailed"
     TASK_INVALID = "TaskInvalid"

@@ -256,7 +256,7 @@ def break_issuer(world: IssuerWorld, fault: str) -> None:
             issuer.refusal = {"type": "Denied", "status": "True", "message": "No wildcards"}
         case "Vault is sealed":
             issuer.refusal = {"type": "Ready", "status": "False", "reason": "Failed", "message": "Vault is sealed"}
-        case "caSecretRef":
+        case "caRef":
             issuer.returns_root = False
         case "must allow server auth":
             issuer.removed_usages = {"server auth"}
@@ -278,7 +278,7 @@ FAULTS = [
     "waiting for approval",
     "was denied. No wildcards",
     "Vault is sealed",
-    "caSecretRef",
+    "caRef",
     "must allow server auth",
     "check the clock",
     "expired",
@@ -349,10 +349,10 @@ def test_failed_request_is_retried_and_stays_reported(world: IssuerWorld) -> Non
 
 def test_root_comes_from_a_secret_if_the_issuer_omits_it(empty: IssuerWorld) -> None:
     empty.issuers["corp"].returns_root = False
-    source = {**CORP, "caSecretRef": {"name": "roots"}}
+    source = {**CORP, "caRef": {"name": "roots"}}
     empty.apply(spec(source, source))
     run(empty, 10)
-    assert_reported(empty, "Secret roots (spec.tls.peer.caSecretRef) does not exist")
+    assert_reported(empty, "Secret roots (spec.tls.peer.caRef) does not exist")
     bundle = hierarchy(empty.now).root.cert_pem + root(empty)
     metadata = {"name": "roots", "namespace": "ns"}
     empty.store.create({"kind": "Secret", "metadata": metadata, "data": {"ca.crt": base64.b64encode(bundle).decode()}})

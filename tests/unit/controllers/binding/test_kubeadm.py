@@ -436,7 +436,7 @@ FOREIGN = static_pod(*LOCAL, annotations={client_config.BOUND_BY: "ns/other"})
         (observe_nodes(binding=binding(target=TARGET, endpoints="Members")), "ClusterNotExposed"),
         (observe_nodes(), "TargetNotFound"),
         (observe_nodes(ControlPlaneNode(name="n1", ready=True, api_server=None, agent=None)), "TargetNotFound"),
-        (observe_nodes(node("n1"), agent_image=""), "AgentImageUnknown"),
+        (observe_nodes(node("n1"), agent_image=""), "ImageUnknown"),
         (observe_nodes(node("n1", static_pod("--etcd-servers-overrides=/events#https://x:2379"))), "OverridesSet"),
         (observe_nodes(node("n1", static_pod("--etcd-servers"))), "ArgumentsUnreadable"),
         (observe_nodes(node("n1", FOREIGN), other_bindings=(competing_binding("other"),)), "TargetConflict"),

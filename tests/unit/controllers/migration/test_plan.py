@@ -137,7 +137,7 @@ def make_migration(phase: str, changes: Changes) -> EtcdMigration:
     attempt |= {"targetClusterID": EMPTY_ID}
     if phase != "Preparing":
         attempt |= {"copyStartedAt": NOW, "fencedRevision": 9}
-    source = {"clusterID": SOURCE_ID, "size": "1Mi", "authEnabled": False, "checkedAt": NOW, **SOURCE}
+    source = {"clusterID": SOURCE_ID, "size": "1Mi", "authenticationEnabled": False, "checkedAt": NOW, **SOURCE}
     status = {
         "phase": phase,
         "cutoverID": CUTOVER_ID,

@@ -137,7 +137,7 @@ def check_agent_image(observed: Observation, desired: EtcdClientConfig | None) -
     if observed.binding.spec.target.kubeadm is None or observed.agent_image:
         return None
     return Problem(
-        reason=Reason.AGENT_IMAGE_UNKNOWN,
+        reason=Reason.IMAGE_UNKNOWN,
         message="Cannot start the node agent, because the operator cannot determine its own image. Set the"
         " environment variable AGENT_IMAGE on the operator.",
     )

@@ -119,7 +119,7 @@ class ObjectObserver:
         sides: tuple[Side, ...] = ("peer", "client")
         for side in sides:
             tls = requested_tls(cluster, side)
-            reference = tls.secret_ref or tls.ca_secret_ref
+            reference = tls.secret_ref or tls.ca_ref
             if reference and (secret := await self._kube.get(SECRETS, cluster.metadata.namespace, reference.name)):
                 secrets[side] = Secret(secret)
         return secrets

@@ -383,7 +383,7 @@ class Observation:
     consumers: ClusterConsumers | None = None
     #: Read only until the status records the bootstrap, and not if the user has accepted other data.
     api_server_uses: ApiServerUses = field(default_factory=ApiServerUses)
-    #: The existing Secrets that `secretRef` or `caSecretRef` names.
+    #: The existing Secrets that `secretRef` or `caRef` names.
     provided_ca_secrets: Mapping[Side, Secret] = field(default_factory=dict)
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)
     #: Read only while `status.caReservations` has an undecided entry. `None` if unknown.

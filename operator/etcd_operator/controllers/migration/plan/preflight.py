@@ -261,7 +261,7 @@ def _evaluate_check(observed: Observation, pod: Pod) -> Preflight:
         keys=facts.keys,
         revision=facts.revision,
         leases=facts.leases,
-        auth_enabled=facts.auth_enabled,
+        authentication_enabled=facts.auth_enabled,
         endpoints=facts.endpoints,
         checked_at=pod.created_at,
     )

@@ -104,7 +104,7 @@ def offered_ca(observed: Observation, applied: AppliedCluster, side: Side) -> Is
 def read_ca_answer(observed: Observation, applied: AppliedCluster, request: IssuerRequest) -> IssuerCA | Problem:
     """Return the CA in the answer to `ca_request`, or why there is none."""
     current = _newest_issuer_ca(observed, applied, request.leaf.side)
-    # `caSecretRef` describes only the spec's issuer.
+    # `caRef` describes only the spec's issuer.
     is_former = request.issuer != requested_issuer(observed, request.leaf.side)
     answer = read_answer(observed, applied, request, known_ca=current.cert_pem if current and is_former else b"")
     if isinstance(answer, Problem):
@@ -145,7 +145,7 @@ def read_answer(
     """Return the issued certificate, or why there is none. The problem is transient while the request is pending.
 
     Args:
-        known_ca: A root CA that is accepted even if neither the issuer nor `caSecretRef` supplies it.
+        known_ca: A root CA that is accepted even if neither the issuer nor `caRef` supplies it.
     """
     if error := observed.certificate_requests.list_error:
         return _failed(error)
@@ -201,13 +201,13 @@ def _find_root(observed: Observation, side: Side, chain: bytes, live: KubeObject
     inspect(chain)  # Report an unreadable certificate as such.
     if known_ca and signed_by(chain, known_ca):
         return known_ca
-    reference = requested_tls(observed.cluster, side).ca_secret_ref
+    reference = requested_tls(observed.cluster, side).ca_ref
     if reference is None:
         candidates = (*bundle_certificates(_decode(live.status.get("ca", ""))), *bundle_certificates(chain))
-        advice = f"the issuer did not return its root CA. Provide it in spec.tls.{side}.caSecretRef"
+        advice = f"the issuer did not return its root CA. Provide it in spec.tls.{side}.caRef"
     else:
         secret = observed.provided_ca_secrets.get(side)
-        source = f"Secret {reference.name} (spec.tls.{side}.caSecretRef)"
+        source = f"Secret {reference.name} (spec.tls.{side}.caRef)"
         try:
             candidates = split_bundle(secret.data.get("ca.crt", b"")) if secret else ()
         except PKIError as error:

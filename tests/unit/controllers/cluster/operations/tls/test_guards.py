@@ -401,9 +401,7 @@ def test_members_wait_for_the_reservation_of_their_ca() -> None:
 def test_pinned_root_overrides_the_issuers_root() -> None:
     base = ACCEPTED_ISSUER + answered()
     assert_prevents(
-        given.spec(
-            tls={"client": {"mode": "Issuer", "issuerRef": ISSUER.model_dump(), "caSecretRef": {"name": "root"}}}
-        ),
+        given.spec(tls={"client": {"mode": "Issuer", "issuerRef": ISSUER.model_dump(), "caRef": {"name": "root"}}}),
         rotate_cas,
         base,
     )
