@@ -660,29 +660,6 @@ spec:
                 keys:
                   description: Number of keys at status.revision.
                   type: integer
-                keyAges:
-                  description: Ages of the keys, which show whether those of an earlier backup were replaced. Omitted
-                    if unknown.
-                  type: object
-                  properties:
-                    keys:
-                      description: Number of keys that have no lease, or of those in the sample.
-                      type: integer
-                    oldestRevisions:
-                      description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
-                      type: array
-                      maxItems: 4
-                      x-kubernetes-list-type: atomic
-                      items:
-                        type: integer
-                    sampled:
-                      description: Whether the other fields describe a sample, because more than 4,096 keys had
-                        no lease.
-                      type: boolean
-                    total:
-                      description: For a sample, the number of all keys that have no lease. Omitted if they could
-                        not be counted.
-                      type: integer
                 snapshotBytes:
                   description: Uncompressed size of the snapshot, in bytes.
                   type: integer
@@ -707,104 +684,132 @@ spec:
                   type: string
                   format: date-time
                   maxLength: 64
-                catalog:
-                  description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted
-                    if it could not be listed.
+                internal:
+                  description: 'Working state of the operator. Do not use it: its fields can change in any release.'
                   type: object
-                  required:
-                    - time
                   properties:
-                    time:
-                      description: Time when the operator received the summary.
-                      type: string
-                      format: date-time
-                      maxLength: 64
-                    histories:
-                      description: The histories that have data and that nothing has superseded, oldest first. Normally
-                        there is one.
-                      type: array
-                      maxItems: 8
-                      x-kubernetes-list-type: atomic
-                      items:
-                        description: The last point that can be restored from a history or a backup.
-                        type: object
-                        required:
-                          - clusterID
-                          - lastTime
-                          - time
-                        properties:
-                          clusterID:
-                            description: etcd's cluster ID in hexadecimal.
-                            type: string
-                            maxLength: 512
-                          lastTime:
-                            description: Last time at which the history is known to have existed.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          time:
-                            description: Time of the point.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          backup:
-                            description: Name of the stored backup to start from. Omitted if the history has no
-                              usable backup.
-                            type: string
-                            maxLength: 512
-                          revision:
-                            description: Revision of the point.
+                    keyAges:
+                      description: Ages of the keys, which show whether those of an earlier backup were replaced.
+                        Omitted if unknown.
+                      type: object
+                      properties:
+                        keys:
+                          description: Number of keys that have no lease, or of those in the sample.
+                          type: integer
+                        oldestRevisions:
+                          description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th
+                            oldest.
+                          type: array
+                          maxItems: 4
+                          x-kubernetes-list-type: atomic
+                          items:
                             type: integer
-                          keys:
-                            description: Number of keys in the backup.
-                            type: integer
-                          needsReplay:
-                            description: Whether the point includes writes that were recorded after the backup.
-                            type: boolean
-                    omittedHistories:
-                      description: Number of earlier histories that are not listed.
-                      type: integer
-                    heldBackups:
-                      description: Backups whose data the latest point of the only history may lack.
-                      type: array
-                      maxItems: 8
-                      x-kubernetes-list-type: atomic
-                      items:
-                        description: The last point that can be restored from a history or a backup.
-                        type: object
-                        required:
-                          - clusterID
-                          - lastTime
-                          - time
-                        properties:
-                          clusterID:
-                            description: etcd's cluster ID in hexadecimal.
-                            type: string
-                            maxLength: 512
-                          lastTime:
-                            description: Last time at which the history is known to have existed.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          time:
-                            description: Time of the point.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          backup:
-                            description: Name of the stored backup to start from. Omitted if the history has no
-                              usable backup.
-                            type: string
-                            maxLength: 512
-                          revision:
-                            description: Revision of the point.
-                            type: integer
-                          keys:
-                            description: Number of keys in the backup.
-                            type: integer
-                          needsReplay:
-                            description: Whether the point includes writes that were recorded after the backup.
-                            type: boolean
+                        sampled:
+                          description: Whether the other fields describe a sample, because more than 4,096 keys
+                            had no lease.
+                          type: boolean
+                        total:
+                          description: For a sample, the number of all keys that have no lease. Omitted if they
+                            could not be counted.
+                          type: integer
+                    catalog:
+                      description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted
+                        if it could not be listed.
+                      type: object
+                      required:
+                        - time
+                      properties:
+                        time:
+                          description: Time when the operator received the summary.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                        histories:
+                          description: The histories that have data and that nothing has superseded, oldest first.
+                            Normally there is one.
+                          type: array
+                          maxItems: 8
+                          x-kubernetes-list-type: atomic
+                          items:
+                            description: The last point that can be restored from a history or a backup.
+                            type: object
+                            required:
+                              - clusterID
+                              - lastTime
+                              - time
+                            properties:
+                              clusterID:
+                                description: etcd's cluster ID in hexadecimal.
+                                type: string
+                                maxLength: 512
+                              lastTime:
+                                description: Last time at which the history is known to have existed.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              time:
+                                description: Time of the point.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              backup:
+                                description: Name of the stored backup to start from. Omitted if the history has
+                                  no usable backup.
+                                type: string
+                                maxLength: 512
+                              revision:
+                                description: Revision of the point.
+                                type: integer
+                              keys:
+                                description: Number of keys in the backup.
+                                type: integer
+                              needsReplay:
+                                description: Whether the point includes writes that were recorded after the backup.
+                                type: boolean
+                        omittedHistories:
+                          description: Number of earlier histories that are not listed.
+                          type: integer
+                        heldBackups:
+                          description: Backups whose data the latest point of the only history may lack.
+                          type: array
+                          maxItems: 8
+                          x-kubernetes-list-type: atomic
+                          items:
+                            description: The last point that can be restored from a history or a backup.
+                            type: object
+                            required:
+                              - clusterID
+                              - lastTime
+                              - time
+                            properties:
+                              clusterID:
+                                description: etcd's cluster ID in hexadecimal.
+                                type: string
+                                maxLength: 512
+                              lastTime:
+                                description: Last time at which the history is known to have existed.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              time:
+                                description: Time of the point.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              backup:
+                                description: Name of the stored backup to start from. Omitted if the history has
+                                  no usable backup.
+                                type: string
+                                maxLength: 512
+                              revision:
+                                description: Revision of the point.
+                                type: integer
+                              keys:
+                                description: Number of keys in the backup.
+                                type: integer
+                              needsReplay:
+                                description: Whether the point includes writes that were recorded after the backup.
+                                type: boolean
                 conditions:
                   description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot
                     complete, and the message gives the cause and says what was retained. Ready: it is Complete,

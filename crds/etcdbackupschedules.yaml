@@ -806,111 +806,117 @@ spec:
                         is not affected.
                       type: string
                       maxLength: 4096
-                checkedStore:
-                  description: Digest of the store settings that have passed a test of writing, reading and deleting.
-                  type: string
-                  maxLength: 512
-                catalog:
-                  description: What that test found in the store. Omitted once a later backup has listed the store.
-                  type: object
-                  required:
-                    - time
-                  properties:
-                    time:
-                      description: Time when the operator received the summary.
-                      type: string
-                      format: date-time
-                      maxLength: 64
-                    histories:
-                      description: The histories that have data and that nothing has superseded, oldest first. Normally
-                        there is one.
-                      type: array
-                      maxItems: 8
-                      x-kubernetes-list-type: atomic
-                      items:
-                        description: The last point that can be restored from a history or a backup.
-                        type: object
-                        required:
-                          - clusterID
-                          - lastTime
-                          - time
-                        properties:
-                          clusterID:
-                            description: etcd's cluster ID in hexadecimal.
-                            type: string
-                            maxLength: 512
-                          lastTime:
-                            description: Last time at which the history is known to have existed.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          time:
-                            description: Time of the point.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          backup:
-                            description: Name of the stored backup to start from. Omitted if the history has no
-                              usable backup.
-                            type: string
-                            maxLength: 512
-                          revision:
-                            description: Revision of the point.
-                            type: integer
-                          keys:
-                            description: Number of keys in the backup.
-                            type: integer
-                          needsReplay:
-                            description: Whether the point includes writes that were recorded after the backup.
-                            type: boolean
-                    omittedHistories:
-                      description: Number of earlier histories that are not listed.
-                      type: integer
-                    heldBackups:
-                      description: Backups whose data the latest point of the only history may lack.
-                      type: array
-                      maxItems: 8
-                      x-kubernetes-list-type: atomic
-                      items:
-                        description: The last point that can be restored from a history or a backup.
-                        type: object
-                        required:
-                          - clusterID
-                          - lastTime
-                          - time
-                        properties:
-                          clusterID:
-                            description: etcd's cluster ID in hexadecimal.
-                            type: string
-                            maxLength: 512
-                          lastTime:
-                            description: Last time at which the history is known to have existed.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          time:
-                            description: Time of the point.
-                            type: string
-                            format: date-time
-                            maxLength: 64
-                          backup:
-                            description: Name of the stored backup to start from. Omitted if the history has no
-                              usable backup.
-                            type: string
-                            maxLength: 512
-                          revision:
-                            description: Revision of the point.
-                            type: integer
-                          keys:
-                            description: Number of keys in the backup.
-                            type: integer
-                          needsReplay:
-                            description: Whether the point includes writes that were recorded after the backup.
-                            type: boolean
                 sizeTrend:
                   description: Recent change in snapshot size, such as +12% in 7d.
                   type: string
                   maxLength: 512
+                internal:
+                  description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                  type: object
+                  properties:
+                    checkedStore:
+                      description: Digest of the store settings that have passed a test of writing, reading and
+                        deleting.
+                      type: string
+                      maxLength: 512
+                    catalog:
+                      description: What that test found in the store. Omitted once a later backup has listed the
+                        store.
+                      type: object
+                      required:
+                        - time
+                      properties:
+                        time:
+                          description: Time when the operator received the summary.
+                          type: string
+                          format: date-time
+                          maxLength: 64
+                        histories:
+                          description: The histories that have data and that nothing has superseded, oldest first.
+                            Normally there is one.
+                          type: array
+                          maxItems: 8
+                          x-kubernetes-list-type: atomic
+                          items:
+                            description: The last point that can be restored from a history or a backup.
+                            type: object
+                            required:
+                              - clusterID
+                              - lastTime
+                              - time
+                            properties:
+                              clusterID:
+                                description: etcd's cluster ID in hexadecimal.
+                                type: string
+                                maxLength: 512
+                              lastTime:
+                                description: Last time at which the history is known to have existed.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              time:
+                                description: Time of the point.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              backup:
+                                description: Name of the stored backup to start from. Omitted if the history has
+                                  no usable backup.
+                                type: string
+                                maxLength: 512
+                              revision:
+                                description: Revision of the point.
+                                type: integer
+                              keys:
+                                description: Number of keys in the backup.
+                                type: integer
+                              needsReplay:
+                                description: Whether the point includes writes that were recorded after the backup.
+                                type: boolean
+                        omittedHistories:
+                          description: Number of earlier histories that are not listed.
+                          type: integer
+                        heldBackups:
+                          description: Backups whose data the latest point of the only history may lack.
+                          type: array
+                          maxItems: 8
+                          x-kubernetes-list-type: atomic
+                          items:
+                            description: The last point that can be restored from a history or a backup.
+                            type: object
+                            required:
+                              - clusterID
+                              - lastTime
+                              - time
+                            properties:
+                              clusterID:
+                                description: etcd's cluster ID in hexadecimal.
+                                type: string
+                                maxLength: 512
+                              lastTime:
+                                description: Last time at which the history is known to have existed.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              time:
+                                description: Time of the point.
+                                type: string
+                                format: date-time
+                                maxLength: 64
+                              backup:
+                                description: Name of the stored backup to start from. Omitted if the history has
+                                  no usable backup.
+                                type: string
+                                maxLength: 512
+                              revision:
+                                description: Revision of the point.
+                                type: integer
+                              keys:
+                                description: Number of keys in the backup.
+                                type: integer
+                              needsReplay:
+                                description: Whether the point includes writes that were recorded after the backup.
+                                type: boolean
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the

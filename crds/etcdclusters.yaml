@@ -768,8 +768,8 @@ spec:
                           rule: (self.mode == 'Provided') == has(self.secretRef)
                         - message: issuerRef is required if mode is Issuer, and must be omitted otherwise
                           rule: (self.mode == 'Issuer') == has(self.issuerRef)
-                        - message: caSecretRef must be omitted unless mode is Issuer
-                          rule: self.mode == 'Issuer' || !has(self.caSecretRef)
+                        - message: caRef must be omitted unless mode is Issuer
+                          rule: self.mode == 'Issuer' || !has(self.caRef)
                       properties:
                         mode:
                           description: |-
@@ -834,7 +834,7 @@ spec:
                               minLength: 1
                               maxLength: 253
                               default: cert-manager.io
-                        caSecretRef:
+                        caRef:
                           description: |-
                             Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
 
@@ -858,8 +858,8 @@ spec:
                           rule: (self.mode == 'Provided') == has(self.secretRef)
                         - message: issuerRef is required if mode is Issuer, and must be omitted otherwise
                           rule: (self.mode == 'Issuer') == has(self.issuerRef)
-                        - message: caSecretRef must be omitted unless mode is Issuer
-                          rule: self.mode == 'Issuer' || !has(self.caSecretRef)
+                        - message: caRef must be omitted unless mode is Issuer
+                          rule: self.mode == 'Issuer' || !has(self.caRef)
                       properties:
                         mode:
                           description: |-
@@ -922,7 +922,7 @@ spec:
                               minLength: 1
                               maxLength: 253
                               default: cert-manager.io
-                        caSecretRef:
+                        caRef:
                           description: |-
                             Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
 
@@ -3287,41 +3287,6 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
-                caReservations:
-                  description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has
-                    only managed CAs.
-                  type: array
-                  maxItems: 16
-                  x-kubernetes-list-type: atomic
-                  items:
-                    description: A cluster's use of an issuer or a provided CA.
-                    type: object
-                    required:
-                      - side
-                      - state
-                    properties:
-                      side:
-                        description: Whether the CA signs peer or client certificates.
-                        type: string
-                        enum:
-                          - peer
-                          - client
-                      issuer:
-                        description: The issuer as KIND.GROUP/NAME. Omitted for a provided CA.
-                        type: string
-                        maxLength: 4096
-                      publicKey:
-                        description: SHA-256 digest of the root CA's public key. Omitted until the issuer has answered.
-                        type: string
-                        maxLength: 512
-                      state:
-                        description: 'Requested: the reservation is being checked. Accepted: the cluster may use
-                          the CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
-                        type: string
-                        enum:
-                          - Requested
-                          - Accepted
-                          - Refused
                 clientCARotation:
                   description: The client CA rotation that is in progress, if any. The Progressing condition reports
                     what it waits for.
@@ -3451,12 +3416,6 @@ spec:
                   items:
                     type: string
                     maxLength: 4096
-                restartStartedAt:
-                  description: Time when the current rolling restart began. Omitted while a member's pod or volume
-                    has a known problem.
-                  type: string
-                  format: date-time
-                  maxLength: 64
                 operatorRollout:
                   description: The unfinished rollout after an operator upgrade, if any. The UpToDate condition
                     reports its state.
@@ -4176,6 +4135,52 @@ spec:
                   items:
                     type: string
                     maxLength: 512
+                internal:
+                  description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                  type: object
+                  properties:
+                    caReservations:
+                      description: The issuers and provided CAs that the cluster uses or requests. Omitted if it
+                        has only managed CAs.
+                      type: array
+                      maxItems: 16
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: A cluster's use of an issuer or a provided CA.
+                        type: object
+                        required:
+                          - side
+                          - state
+                        properties:
+                          side:
+                            description: Whether the CA signs peer or client certificates.
+                            type: string
+                            enum:
+                              - peer
+                              - client
+                          issuer:
+                            description: The issuer as KIND.GROUP/NAME. Omitted for a provided CA.
+                            type: string
+                            maxLength: 4096
+                          publicKey:
+                            description: SHA-256 digest of the root CA's public key. Omitted until the issuer has
+                              answered.
+                            type: string
+                            maxLength: 512
+                          state:
+                            description: 'Requested: the reservation is being checked. Accepted: the cluster may
+                              use the CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                            type: string
+                            enum:
+                              - Requested
+                              - Accepted
+                              - Refused
+                    restartStartedAt:
+                      description: Time when the current rolling restart began. Omitted while a member's pod or
+                        volume has a known problem.
+                      type: string
+                      format: date-time
+                      maxLength: 64
                 conditions:
                   description: |-
                     Conditions of the cluster.

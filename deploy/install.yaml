@@ -451,15 +451,6 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
-              caBundleDigest:
-                description: Digest of the trusted CA bundle, recorded the last time that all instances were bound.
-                maxLength: 512
-                type: string
-              certificateDigest:
-                description: Digest of the client certificate, recorded the last time that all control plane nodes
-                  were up to date.
-                maxLength: 512
-                type: string
               clusterID:
                 description: ID of the etcd cluster that has the API server's data. It follows restores, recoveries
                   and migrations. If the EtcdCluster is created again with other data, the binding refuses it.
@@ -516,12 +507,6 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              currentEtcd:
-                description: Set to Unknown if the API server has used an etcd that its pod template does not name.
-                  The binding then does not treat the API server as new, even after its pods are gone.
-                enum:
-                - Unknown
-                type: string
               instances:
                 description: Status of each kube-apiserver pod.
                 items:
@@ -568,6 +553,26 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              internal:
+                description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                properties:
+                  caBundleDigest:
+                    description: Digest of the trusted CA bundle, recorded the last time that all instances were
+                      bound.
+                    maxLength: 512
+                    type: string
+                  certificateDigest:
+                    description: Digest of the client certificate, recorded the last time that all control plane
+                      nodes were up to date.
+                    maxLength: 512
+                    type: string
+                  currentEtcd:
+                    description: Set to Unknown if the API server has used an etcd that its pod template does not
+                      name. The binding then does not treat the API server as new, even after its pods are gone.
+                    enum:
+                    - Unknown
+                    type: string
+                type: object
               message:
                 description: Explanation of the phase.
                 maxLength: 4096
@@ -1320,104 +1325,6 @@ spec:
           status:
             description: Observed state of the backup.
             properties:
-              catalog:
-                description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if
-                  it could not be listed.
-                properties:
-                  heldBackups:
-                    description: Backups whose data the latest point of the only history may lack.
-                    items:
-                      description: The last point that can be restored from a history or a backup.
-                      properties:
-                        backup:
-                          description: Name of the stored backup to start from. Omitted if the history has no usable
-                            backup.
-                          maxLength: 512
-                          type: string
-                        clusterID:
-                          description: etcd's cluster ID in hexadecimal.
-                          maxLength: 512
-                          type: string
-                        keys:
-                          description: Number of keys in the backup.
-                          type: integer
-                        lastTime:
-                          description: Last time at which the history is known to have existed.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                        needsReplay:
-                          description: Whether the point includes writes that were recorded after the backup.
-                          type: boolean
-                        revision:
-                          description: Revision of the point.
-                          type: integer
-                        time:
-                          description: Time of the point.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                      required:
-                      - clusterID
-                      - lastTime
-                      - time
-                      type: object
-                    maxItems: 8
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  histories:
-                    description: The histories that have data and that nothing has superseded, oldest first. Normally
-                      there is one.
-                    items:
-                      description: The last point that can be restored from a history or a backup.
-                      properties:
-                        backup:
-                          description: Name of the stored backup to start from. Omitted if the history has no usable
-                            backup.
-                          maxLength: 512
-                          type: string
-                        clusterID:
-                          description: etcd's cluster ID in hexadecimal.
-                          maxLength: 512
-                          type: string
-                        keys:
-                          description: Number of keys in the backup.
-                          type: integer
-                        lastTime:
-                          description: Last time at which the history is known to have existed.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                        needsReplay:
-                          description: Whether the point includes writes that were recorded after the backup.
-                          type: boolean
-                        revision:
-                          description: Revision of the point.
-                          type: integer
-                        time:
-                          description: Time of the point.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                      required:
-                      - clusterID
-                      - lastTime
-                      - time
-                      type: object
-                    maxItems: 8
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  omittedHistories:
-                    description: Number of earlier histories that are not listed.
-                    type: integer
-                  time:
-                    description: Time when the operator received the summary.
-                    format: date-time
-                    maxLength: 64
-                    type: string
-                required:
-                - time
-                type: object
               clusterID:
                 description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                 maxLength: 512
@@ -1486,28 +1393,131 @@ spec:
                 description: etcd version that produced the snapshot.
                 maxLength: 512
                 type: string
-              keyAges:
-                description: Ages of the keys, which show whether those of an earlier backup were replaced. Omitted
-                  if unknown.
+              internal:
+                description: 'Working state of the operator. Do not use it: its fields can change in any release.'
                 properties:
-                  keys:
-                    description: Number of keys that have no lease, or of those in the sample.
-                    type: integer
-                  oldestRevisions:
-                    description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th oldest.
-                    items:
-                      type: integer
-                    maxItems: 4
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  sampled:
-                    description: Whether the other fields describe a sample, because more than 4,096 keys had no
-                      lease.
-                    type: boolean
-                  total:
-                    description: For a sample, the number of all keys that have no lease. Omitted if they could
-                      not be counted.
-                    type: integer
+                  catalog:
+                    description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted
+                      if it could not be listed.
+                    properties:
+                      heldBackups:
+                        description: Backups whose data the latest point of the only history may lack.
+                        items:
+                          description: The last point that can be restored from a history or a backup.
+                          properties:
+                            backup:
+                              description: Name of the stored backup to start from. Omitted if the history has no
+                                usable backup.
+                              maxLength: 512
+                              type: string
+                            clusterID:
+                              description: etcd's cluster ID in hexadecimal.
+                              maxLength: 512
+                              type: string
+                            keys:
+                              description: Number of keys in the backup.
+                              type: integer
+                            lastTime:
+                              description: Last time at which the history is known to have existed.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                            needsReplay:
+                              description: Whether the point includes writes that were recorded after the backup.
+                              type: boolean
+                            revision:
+                              description: Revision of the point.
+                              type: integer
+                            time:
+                              description: Time of the point.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                          required:
+                          - clusterID
+                          - lastTime
+                          - time
+                          type: object
+                        maxItems: 8
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      histories:
+                        description: The histories that have data and that nothing has superseded, oldest first.
+                          Normally there is one.
+                        items:
+                          description: The last point that can be restored from a history or a backup.
+                          properties:
+                            backup:
+                              description: Name of the stored backup to start from. Omitted if the history has no
+                                usable backup.
+                              maxLength: 512
+                              type: string
+                            clusterID:
+                              description: etcd's cluster ID in hexadecimal.
+                              maxLength: 512
+                              type: string
+                            keys:
+                              description: Number of keys in the backup.
+                              type: integer
+                            lastTime:
+                              description: Last time at which the history is known to have existed.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                            needsReplay:
+                              description: Whether the point includes writes that were recorded after the backup.
+                              type: boolean
+                            revision:
+                              description: Revision of the point.
+                              type: integer
+                            time:
+                              description: Time of the point.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                          required:
+                          - clusterID
+                          - lastTime
+                          - time
+                          type: object
+                        maxItems: 8
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      omittedHistories:
+                        description: Number of earlier histories that are not listed.
+                        type: integer
+                      time:
+                        description: Time when the operator received the summary.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - time
+                    type: object
+                  keyAges:
+                    description: Ages of the keys, which show whether those of an earlier backup were replaced.
+                      Omitted if unknown.
+                    properties:
+                      keys:
+                        description: Number of keys that have no lease, or of those in the sample.
+                        type: integer
+                      oldestRevisions:
+                        description: Revisions that created the oldest of these keys, and the 4th, 16th and 64th
+                          oldest.
+                        items:
+                          type: integer
+                        maxItems: 4
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      sampled:
+                        description: Whether the other fields describe a sample, because more than 4,096 keys had
+                          no lease.
+                        type: boolean
+                      total:
+                        description: For a sample, the number of all keys that have no lease. Omitted if they could
+                          not be counted.
+                        type: integer
+                    type: object
                 type: object
               keys:
                 description: Number of keys at status.revision.
@@ -2273,107 +2283,6 @@ spec:
           status:
             description: Observed state of the backup schedule.
             properties:
-              catalog:
-                description: What that test found in the store. Omitted once a later backup has listed the store.
-                properties:
-                  heldBackups:
-                    description: Backups whose data the latest point of the only history may lack.
-                    items:
-                      description: The last point that can be restored from a history or a backup.
-                      properties:
-                        backup:
-                          description: Name of the stored backup to start from. Omitted if the history has no usable
-                            backup.
-                          maxLength: 512
-                          type: string
-                        clusterID:
-                          description: etcd's cluster ID in hexadecimal.
-                          maxLength: 512
-                          type: string
-                        keys:
-                          description: Number of keys in the backup.
-                          type: integer
-                        lastTime:
-                          description: Last time at which the history is known to have existed.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                        needsReplay:
-                          description: Whether the point includes writes that were recorded after the backup.
-                          type: boolean
-                        revision:
-                          description: Revision of the point.
-                          type: integer
-                        time:
-                          description: Time of the point.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                      required:
-                      - clusterID
-                      - lastTime
-                      - time
-                      type: object
-                    maxItems: 8
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  histories:
-                    description: The histories that have data and that nothing has superseded, oldest first. Normally
-                      there is one.
-                    items:
-                      description: The last point that can be restored from a history or a backup.
-                      properties:
-                        backup:
-                          description: Name of the stored backup to start from. Omitted if the history has no usable
-                            backup.
-                          maxLength: 512
-                          type: string
-                        clusterID:
-                          description: etcd's cluster ID in hexadecimal.
-                          maxLength: 512
-                          type: string
-                        keys:
-                          description: Number of keys in the backup.
-                          type: integer
-                        lastTime:
-                          description: Last time at which the history is known to have existed.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                        needsReplay:
-                          description: Whether the point includes writes that were recorded after the backup.
-                          type: boolean
-                        revision:
-                          description: Revision of the point.
-                          type: integer
-                        time:
-                          description: Time of the point.
-                          format: date-time
-                          maxLength: 64
-                          type: string
-                      required:
-                      - clusterID
-                      - lastTime
-                      - time
-                      type: object
-                    maxItems: 8
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  omittedHistories:
-                    description: Number of earlier histories that are not listed.
-                    type: integer
-                  time:
-                    description: Time when the operator received the summary.
-                    format: date-time
-                    maxLength: 64
-                    type: string
-                required:
-                - time
-                type: object
-              checkedStore:
-                description: Digest of the store settings that have passed a test of writing, reading and deleting.
-                maxLength: 512
-                type: string
               conditions:
                 description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                   Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the store
@@ -2458,6 +2367,111 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: atomic
+              internal:
+                description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                properties:
+                  catalog:
+                    description: What that test found in the store. Omitted once a later backup has listed the store.
+                    properties:
+                      heldBackups:
+                        description: Backups whose data the latest point of the only history may lack.
+                        items:
+                          description: The last point that can be restored from a history or a backup.
+                          properties:
+                            backup:
+                              description: Name of the stored backup to start from. Omitted if the history has no
+                                usable backup.
+                              maxLength: 512
+                              type: string
+                            clusterID:
+                              description: etcd's cluster ID in hexadecimal.
+                              maxLength: 512
+                              type: string
+                            keys:
+                              description: Number of keys in the backup.
+                              type: integer
+                            lastTime:
+                              description: Last time at which the history is known to have existed.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                            needsReplay:
+                              description: Whether the point includes writes that were recorded after the backup.
+                              type: boolean
+                            revision:
+                              description: Revision of the point.
+                              type: integer
+                            time:
+                              description: Time of the point.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                          required:
+                          - clusterID
+                          - lastTime
+                          - time
+                          type: object
+                        maxItems: 8
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      histories:
+                        description: The histories that have data and that nothing has superseded, oldest first.
+                          Normally there is one.
+                        items:
+                          description: The last point that can be restored from a history or a backup.
+                          properties:
+                            backup:
+                              description: Name of the stored backup to start from. Omitted if the history has no
+                                usable backup.
+                              maxLength: 512
+                              type: string
+                            clusterID:
+                              description: etcd's cluster ID in hexadecimal.
+                              maxLength: 512
+                              type: string
+                            keys:
+                              description: Number of keys in the backup.
+                              type: integer
+                            lastTime:
+                              description: Last time at which the history is known to have existed.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                            needsReplay:
+                              description: Whether the point includes writes that were recorded after the backup.
+                              type: boolean
+                            revision:
+                              description: Revision of the point.
+                              type: integer
+                            time:
+                              description: Time of the point.
+                              format: date-time
+                              maxLength: 64
+                              type: string
+                          required:
+                          - clusterID
+                          - lastTime
+                          - time
+                          type: object
+                        maxItems: 8
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      omittedHistories:
+                        description: Number of earlier histories that are not listed.
+                        type: integer
+                      time:
+                        description: Time when the operator received the summary.
+                        format: date-time
+                        maxLength: 64
+                        type: string
+                    required:
+                    - time
+                    type: object
+                  checkedStore:
+                    description: Digest of the store settings that have passed a test of writing, reading and deleting.
+                    maxLength: 512
+                    type: string
+                type: object
               lastBackup:
                 description: Most recent backup of the schedule that completed, passed verification, and is not
                   known to be missing.
@@ -5443,7 +5457,7 @@ spec:
                         x-kubernetes-validations:
                         - message: must be a duration of at least 1s, such as 10m. The units are h, m, s and ms
                           rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1s')
-                      caSecretRef:
+                      caRef:
                         description: 'Secret with the issuer''s root CA certificate in ca.crt, as PEM. Set it if
                           the issuer does not return its root CA.
 
@@ -5559,14 +5573,14 @@ spec:
                       rule: (self.mode == 'Provided') == has(self.secretRef)
                     - message: issuerRef is required if mode is Issuer, and must be omitted otherwise
                       rule: (self.mode == 'Issuer') == has(self.issuerRef)
-                    - message: caSecretRef must be omitted unless mode is Issuer
-                      rule: self.mode == 'Issuer' || !has(self.caSecretRef)
+                    - message: caRef must be omitted unless mode is Issuer
+                      rule: self.mode == 'Issuer' || !has(self.caRef)
                   peer:
                     default:
                       mode: Managed
                     description: TLS between members.
                     properties:
-                      caSecretRef:
+                      caRef:
                         description: 'Secret with the issuer''s root CA certificate in ca.crt, as PEM. Set it if
                           the issuer does not return its root CA.
 
@@ -5657,8 +5671,8 @@ spec:
                       rule: (self.mode == 'Provided') == has(self.secretRef)
                     - message: issuerRef is required if mode is Issuer, and must be omitted otherwise
                       rule: (self.mode == 'Issuer') == has(self.issuerRef)
-                    - message: caSecretRef must be omitted unless mode is Issuer
-                      rule: self.mode == 'Issuer' || !has(self.caSecretRef)
+                    - message: caRef must be omitted unless mode is Issuer
+                      rule: self.mode == 'Issuer' || !has(self.caRef)
                   renewBefore:
                     default: 720h
                     description: How long before expiry a certificate is renewed. etcd reloads certificates without
@@ -5802,41 +5816,6 @@ spec:
                 - clusterID
                 - id
                 type: object
-              caReservations:
-                description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has only
-                  managed CAs.
-                items:
-                  description: A cluster's use of an issuer or a provided CA.
-                  properties:
-                    issuer:
-                      description: The issuer as KIND.GROUP/NAME. Omitted for a provided CA.
-                      maxLength: 4096
-                      type: string
-                    publicKey:
-                      description: SHA-256 digest of the root CA's public key. Omitted until the issuer has answered.
-                      maxLength: 512
-                      type: string
-                    side:
-                      description: Whether the CA signs peer or client certificates.
-                      enum:
-                      - peer
-                      - client
-                      type: string
-                    state:
-                      description: 'Requested: the reservation is being checked. Accepted: the cluster may use the
-                        CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
-                      enum:
-                      - Requested
-                      - Accepted
-                      - Refused
-                      type: string
-                  required:
-                  - side
-                  - state
-                  type: object
-                maxItems: 16
-                type: array
-                x-kubernetes-list-type: atomic
               certificates:
                 description: Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled.
                 items:
@@ -6123,6 +6102,52 @@ spec:
                 required:
                 - image
                 type: object
+              internal:
+                description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                properties:
+                  caReservations:
+                    description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has
+                      only managed CAs.
+                    items:
+                      description: A cluster's use of an issuer or a provided CA.
+                      properties:
+                        issuer:
+                          description: The issuer as KIND.GROUP/NAME. Omitted for a provided CA.
+                          maxLength: 4096
+                          type: string
+                        publicKey:
+                          description: SHA-256 digest of the root CA's public key. Omitted until the issuer has
+                            answered.
+                          maxLength: 512
+                          type: string
+                        side:
+                          description: Whether the CA signs peer or client certificates.
+                          enum:
+                          - peer
+                          - client
+                          type: string
+                        state:
+                          description: 'Requested: the reservation is being checked. Accepted: the cluster may use
+                            the CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                          enum:
+                          - Requested
+                          - Accepted
+                          - Refused
+                          type: string
+                      required:
+                      - side
+                      - state
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  restartStartedAt:
+                    description: Time when the current rolling restart began. Omitted while a member's pod or volume
+                      has a known problem.
+                    format: date-time
+                    maxLength: 64
+                    type: string
+                type: object
               keyPrefixes:
                 description: Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot
                   take over such a prefix.
@@ -6408,12 +6433,6 @@ spec:
                 - quorumLostAt
                 - phase
                 type: object
-              restartStartedAt:
-                description: Time when the current rolling restart began. Omitted while a member's pod or volume
-                  has a known problem.
-                format: date-time
-                maxLength: 64
-                type: string
               restore:
                 description: Progress of the most recent restore, if any.
                 properties:
@@ -8792,7 +8811,7 @@ spec:
               source:
                 description: The source at the time of the last check. Omitted if that check could not read it.
                 properties:
-                  authEnabled:
+                  authenticationEnabled:
                     description: Whether etcd's authentication is enabled.
                     type: boolean
                   checkedAt:
@@ -8844,7 +8863,7 @@ spec:
                 - keys
                 - revision
                 - leases
-                - authEnabled
+                - authenticationEnabled
                 - checkedAt
                 type: object
               verification:

@@ -31,8 +31,13 @@ def _render_page(crd: Schema) -> str:
         table(["API version", "Resource", "Short name", "Scope"], [identity]),
         _list_rules(schema),
         *_render_sections("spec", schema["properties"]["spec"]),
-        *_render_sections("status", schema["properties"]["status"]),
+        *_render_sections("status", _without_internal(schema["properties"]["status"])),
     )
+
+
+def _without_internal(status: Schema) -> Schema:
+    """Omit `status.internal`. Users may rely on every field in the reference."""
+    return {**status, "properties": {name: field for name, field in status["properties"].items() if name != "internal"}}
 
 
 def _render_sections(path: str, schema: Schema) -> Iterator[str]:

@@ -82,6 +82,15 @@ class KeyAgesStatus(ApiModel):
     """For a sample, the number of all keys that have no lease. Omitted if they could not be counted."""
 
 
+class BackupInternal(ApiModel):
+    """What a backup tells its schedule and later restores."""
+
+    key_ages: KeyAgesStatus | None = None
+    """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
+    catalog: CatalogSummary | None = None
+    """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
+
+
 class EtcdBackupStatus(ResourceStatus):
     """Observed state of the backup."""
 
@@ -118,8 +127,6 @@ class EtcdBackupStatus(ResourceStatus):
     """Name of the member that the snapshot was taken from."""
     keys: int | None = None
     """Number of keys at status.revision."""
-    key_ages: KeyAgesStatus | None = None
-    """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
     snapshot_bytes: int | None = None
     """Uncompressed size of the snapshot, in bytes."""
     snapshot_sha256: ShortText | None = Field(default=None, alias="snapshotSHA256")
@@ -132,8 +139,8 @@ class EtcdBackupStatus(ResourceStatus):
     """Time when the snapshot started."""
     completed_at: Time | None = None
     """Time when the backup completed."""
-    catalog: CatalogSummary | None = None
-    """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
+    internal: BackupInternal = Field(default_factory=BackupInternal)
+    """Working state of the operator. Do not use it: its fields can change in any release."""
     conditions: Conditions = ()
     """Conditions of the backup. Complete: it is stored and verified. Failed: it cannot complete, and the message gives
     the cause and says what was retained. Ready: it is Complete, this object took the snapshot, and status.warning

@@ -323,6 +323,19 @@ class BindingMigrationStatus(ApiModel):
     """The control plane nodes, as last observed."""
 
 
+class BindingInternal(ApiModel):
+    """What the controller remembers of the API server."""
+
+    ca_bundle_digest: ShortText | None = None
+    """Digest of the trusted CA bundle, recorded the last time that all instances were bound."""
+    certificate_digest: ShortText | None = None
+    """Digest of the client certificate, recorded the last time that all control plane nodes were up to date."""
+    current_etcd: Literal["Unknown"] | None = None
+    """Set to Unknown if the API server has used an etcd that its pod template does not name. The binding then does not
+    treat the API server as new, even after its pods are gone.
+    """
+
+
 class ApiServerBindingStatus(ResourceStatus):
     """Observed state of the binding."""
 
@@ -339,10 +352,6 @@ class ApiServerBindingStatus(ResourceStatus):
     """Number of instances that are ready and use the EtcdCluster, out of the total, such as 2/2."""
     secret_name: ShortText | None = None
     """Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key for the API server."""
-    ca_bundle_digest: ShortText | None = None
-    """Digest of the trusted CA bundle, recorded the last time that all instances were bound."""
-    certificate_digest: ShortText | None = None
-    """Digest of the client certificate, recorded the last time that all control plane nodes were up to date."""
     target_uid: Annotated[ShortText | None, Field(alias="targetUID")] = None
     """UID of the target cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
@@ -357,10 +366,6 @@ class ApiServerBindingStatus(ResourceStatus):
     """The EtcdCluster for Events, and any previous one until all instances have left it."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
-    current_etcd: Literal["Unknown"] | None = None
-    """Set to Unknown if the API server has used an etcd that its pod template does not name. The binding then does not
-    treat the API server as new, even after its pods are gone.
-    """
     stray_writes: StrayWrites | None = None
     """Present if the API server ran on another etcd after it was bound. The binding is not ready until you acknowledge
     the incident.
@@ -369,6 +374,8 @@ class ApiServerBindingStatus(ResourceStatus):
     """Present while an EtcdMigration controls the binding. The API servers then change only at its cutover."""
     stacked_etcd: Literal["Retired"] | None = None
     """Set to Retired once spec.stackedEtcd: Retire has stopped the etcd static pod on every node."""
+    internal: BindingInternal = Field(default_factory=BindingInternal)
+    """Working state of the operator. Do not use it: its fields can change in any release."""
     conditions: Conditions = ()
     """Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if
     a problem blocks further updates. Degraded: a problem needs attention.

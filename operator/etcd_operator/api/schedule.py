@@ -131,6 +131,15 @@ class BackupSummary(ApiModel):
     """etcd's cluster ID in hexadecimal."""
 
 
+class ScheduleInternal(ApiModel):
+    """What the controller remembers of the store's test."""
+
+    checked_store: ShortText | None = None
+    """Digest of the store settings that have passed a test of writing, reading and deleting."""
+    catalog: CatalogSummary | None = None
+    """What that test found in the store. Omitted once a later backup has listed the store."""
+
+
 class EtcdBackupScheduleStatus(ResourceStatus):
     """Observed state of the backup schedule."""
 
@@ -158,12 +167,10 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """The periods to which spec.continuous allows a restore, oldest first. Only the latest 32 are listed."""
     last_replay_test: ReplayTest | None = None
     """Result of the latest test of the recorded revisions. See spec.verify."""
-    checked_store: ShortText | None = None
-    """Digest of the store settings that have passed a test of writing, reading and deleting."""
-    catalog: CatalogSummary | None = None
-    """What that test found in the store. Omitted once a later backup has listed the store."""
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
+    internal: ScheduleInternal = Field(default_factory=ScheduleInternal)
+    """Working state of the operator. Do not use it: its fields can change in any release."""
     conditions: Conditions = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
     problem needs attention. Ready: the phase is Suspended, or it is Active and the store has passed its test. With

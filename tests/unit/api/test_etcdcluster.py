@@ -118,6 +118,7 @@ def test_status_round_trips() -> None:
         "members": [{"name": "tenant-a-0", "role": "Voter", "healthy": True, "leader": True, "dbSize": "24Mi"}],
         "pendingChanges": [],
         "bootstrap": {"clusterID": "5b76b8cb1ea6d3b1", "id": "i-1"},
+        "internal": {},
         "conditions": [
             {
                 "type": "Available",

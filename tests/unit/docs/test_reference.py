@@ -5,6 +5,7 @@ from typing import get_args
 
 import pytest
 
+from devtools.docs.api import render_pages
 from devtools.docs.configuration import render_values
 from devtools.docs.markup import escape
 from devtools.project import ROOT
@@ -25,6 +26,12 @@ def test_chart_value_has_its_path_comment_and_default() -> None:
 def test_undocumented_chart_value_is_rejected() -> None:
     with pytest.raises(ValueError, match=r"image\.digest"):
         render_values("image:\n  # -- Tag.\n  tag: a\n  digest: b\n")
+
+
+def test_api_reference_omits_the_internal_status() -> None:
+    page = render_pages()["etcdbackupschedule"]
+    assert "`lastBackup`" in page
+    assert "checkedStore" not in page
 
 
 def test_every_phase_is_explained() -> None:

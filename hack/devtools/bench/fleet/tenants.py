@@ -76,7 +76,8 @@ def _create_schedule(cluster: kube.Cluster, namespace: str, etcd: kube.Manifest)
     }
     cluster.apply(_resource("EtcdBackupSchedule", spec), namespace=namespace)
     raw = cluster.wait_for_one(lambda raw: "status" in raw, "etcdbackupschedules", namespace, NAME)
-    _patch_status(cluster, namespace, "etcdbackupschedule", "/status/checkedStore", _store_check_id(raw, etcd))
+    internal = {"checkedStore": _store_check_id(raw, etcd)}
+    _patch_status(cluster, namespace, "etcdbackupschedule", "/status/internal", internal)
     return raw
 
 

@@ -185,6 +185,15 @@ class HelpersStatus(ApiModel):
     """Names of the pull secrets that the operator adds to helper pods."""
 
 
+class ClusterInternal(ApiModel):
+    """What the controller remembers between reconciles."""
+
+    ca_reservations: Annotated[tuple[CAReservation, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] | None = None
+    """The issuers and provided CAs that the cluster uses or requests. Omitted if it has only managed CAs."""
+    restart_started_at: Time | None = None
+    """Time when the current rolling restart began. Omitted while a member's pod or volume has a known problem."""
+
+
 class EtcdClusterStatus(ResourceStatus):
     """Observed state of the etcd cluster."""
 
@@ -231,8 +240,6 @@ class EtcdClusterStatus(ResourceStatus):
         None
     )
     """Validity of the CAs and certificates in the cluster's Secrets. Omitted if TLS is disabled."""
-    ca_reservations: Annotated[tuple[CAReservation, ...], Truncated(16), Field(json_schema_extra=ATOMIC)] | None = None
-    """The issuers and provided CAs that the cluster uses or requests. Omitted if it has only managed CAs."""
     client_ca_rotation: Annotated[ClientCARotation | None, Field(alias="clientCARotation")] = None
     """The client CA rotation that is in progress, if any. The Progressing condition reports what it waits for."""
     access_control: AccessControlStatus | None = None
@@ -241,8 +248,6 @@ class EtcdClusterStatus(ResourceStatus):
     """Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot take over such a prefix."""
     pending_changes: Annotated[tuple[LongText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """Spec changes that are not applied yet, each with the reason."""
-    restart_started_at: Time | None = None
-    """Time when the current rolling restart began. Omitted while a member's pod or volume has a known problem."""
     operator_rollout: OperatorRollout | None = None
     """The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports its state."""
     helpers: HelpersStatus | None = None
@@ -269,6 +274,8 @@ class EtcdClusterStatus(ResourceStatus):
     ID.REVISION/source: a backup of that cluster was restored. The list is also stored on the members'
     PersistentVolumeClaims.
     """
+    internal: ClusterInternal = Field(default_factory=ClusterInternal)
+    """Working state of the operator. Do not use it: its fields can change in any release."""
     conditions: Conditions = ()
     """Conditions of the cluster.
 

@@ -217,11 +217,10 @@ def _backup_details(observed: Observation) -> dict[str, Any]:
     if observed.result or observed.stored_manifest:
         result = {**(observed.stored_manifest or {}), **(observed.result or {})}  # Only the first has the lock.
         # The agent accepts an existing backup only if it has the recipients of the spec.
-        details = {**_details_from_manifest(result), "encrypted": bool(observed.backup.spec.recipients)}
-        return {
-            **details,
-            "catalog": observed.backup.status.catalog or parse_summary(result.get("catalog"), observed.at),
-        }
+        is_encrypted = bool(observed.backup.spec.recipients)
+        catalog = observed.backup.status.internal.catalog or parse_summary(result.get("catalog"), observed.at)
+        internal = {"key_ages": result.get("key_ages"), "catalog": catalog}
+        return {**_details_from_manifest(result), "encrypted": is_encrypted, "internal": internal}
     previous = observed.backup.status
     fields = EtcdBackupStatus.model_fields.keys() - _RECOMPUTED_FIELDS
     return {name: getattr(previous, name) for name in fields} if previous.verified else {}
@@ -242,7 +241,6 @@ def _details_from_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
         "etcd_version": result["etcd_version"],
         "member": result["member"],
         "keys": result["keys"],
-        "key_ages": result.get("key_ages"),
         "snapshot_bytes": result["snapshot_bytes"],
         "snapshot_sha256": result["snapshot_sha256"],
         "stored_bytes": result["stored_bytes"],

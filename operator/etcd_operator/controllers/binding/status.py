@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from etcd_operator.api.binding import (
     MIGRATION_INSTRUCTIONS,
     ApiServerBindingStatus,
+    BindingInternal,
     BindingMigrationStatus,
     BindingPhase,
     InstanceStatus,
@@ -191,9 +192,10 @@ def build_status(
     report = _with_incident(observed, _with_split_prefix(observed, report), incident)
     status = _status(observed, desired, problem, pods, report, _condition_states(report))
     is_retired = previous.stacked_etcd is not None or (converged and is_retirement_due(observed))
+    certificate = _certificate(observed) if converged else previous.internal.certificate_digest
     return status.model_copy(
         update={
-            "certificate_digest": _certificate(observed) if converged else previous.certificate_digest,
+            "internal": status.internal.model_copy(update={"certificate_digest": certificate}),
             "stray_writes": incident,
             "stacked_etcd": "Retired" if is_retired else None,
         }
@@ -282,14 +284,16 @@ def _status(
         message=report.message,
         ready_instances=None if observed.workload is None and observed.control_plane is None else f"{ready}/{total}",
         secret_name=desired.secret if desired else None,
-        ca_bundle_digest=desired.ca_digest if desired and is_trusted else previous.ca_bundle_digest,
-        certificate_digest=previous.certificate_digest,
         target_uid=_target_uid(observed, problem),
         cluster_id=observed.served_data.cluster_id if observed.served_data else None,
-        current_etcd=_current_etcd(observed, problem),
         arguments=_arguments(observed, desired, problem),
         overrides=_overrides(observed, desired, problem),
         instances=pods,
+        internal=BindingInternal(
+            ca_bundle_digest=desired.ca_digest if desired and is_trusted else previous.internal.ca_bundle_digest,
+            certificate_digest=previous.internal.certificate_digest,
+            current_etcd=_current_etcd(observed, problem),
+        ),
         conditions=conditions(
             states,
             previous.conditions,
@@ -368,7 +372,7 @@ def _current_etcd(observed: Observation, problem: Problem | None) -> str | None:
     """Keep the finding that the API server's etcd is unknown until all checks pass."""
     if problem is None:
         return None
-    return "Unknown" if problem.reason == Reason.CURRENT_ETCD_UNKNOWN else observed.binding.status.current_etcd
+    return "Unknown" if problem.reason == Reason.CURRENT_ETCD_UNKNOWN else observed.binding.status.internal.current_etcd
 
 
 def _certificate(observed: Observation) -> str | None:

@@ -73,7 +73,7 @@ async def _find_store_check(reader: Reader, observed: Observation) -> StoreRun |
     """Return the test of the store if it is needed or still has a pod. See `StoreRunReader` for its state."""
     schedule = observed.schedule
     task = store_check_task(schedule, observed.cluster_spec or EtcdClusterSpec())
-    is_needed = not observed.is_suspended and schedule.status.checked_store != task.id
+    is_needed = not observed.is_suspended and schedule.status.internal.checked_store != task.id
     if is_needed or await reader.get(PODS, schedule.metadata.namespace, task.name):
         return StoreRun(owner=schedule, task=task)
     return None

@@ -6,7 +6,7 @@ The passage of time alone changes the status only when the user needs to know, s
 from datetime import timedelta
 
 from etcd_operator.api.base import Condition
-from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
+from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus, ScheduleInternal
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, find_pause
 from etcd_operator.controllers.schedule.plan.replay_check import last_test_result
@@ -72,8 +72,7 @@ def build_status(
         held_backups=_held_summaries(observed, pause) or None,
         restore_windows=windows or None,
         last_replay_test=last_test_result(observed),
-        checked_store=checked_store(observed),
-        catalog=checked_catalog(observed),
+        internal=ScheduleInternal(checked_store=checked_store(observed), catalog=checked_catalog(observed)),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )

@@ -60,7 +60,7 @@ def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
 
 def contents_of(backup: EtcdBackup) -> Contents:
     """Return what an EtcdBackup reports about its data."""
-    ages = backup.status.key_ages
+    ages = backup.status.internal.key_ages
     return Contents(
         name=backup.metadata.name,
         cluster_id=backup.status.cluster_id or "",

@@ -171,7 +171,7 @@ def test_agreement_admits_the_newcomer_and_its_end_stops_no_renewal(tenants: Ten
         world.apply(spec())
         world.now += RENEWAL_DUE
     assert tenants.second.cluster is not None
-    del tenants.second.cluster["status"]["caReservations"]  # As after a restore of the Kubernetes objects.
+    del tenants.second.cluster["status"]["internal"]["caReservations"]  # As after a restore of the Kubernetes objects.
     tenants.second.store.touch(tenants.second.cluster)
     tenants.run(*tenants.worlds)
     assert all(certificate(world, "a-server").not_after > world.now + RENEWAL_DUE for world in tenants.worlds)

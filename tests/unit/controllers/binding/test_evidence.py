@@ -205,12 +205,12 @@ def test_unreadable_etcd_is_reported_as_such(world: HostedWorld) -> None:
 
 def test_missing_evidence_does_not_delay_a_ca_rotation(world: HostedWorld) -> None:
     world.bind()
-    before = world.status["caBundleDigest"]
+    before = world.status["internal"]["caBundleDigest"]
     world.kube.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated CA"}))
     world.run()
     world.start_pod("first", uses_cluster=False)
     world.run()
-    assert world.status["caBundleDigest"] != before
+    assert world.status["internal"]["caBundleDigest"] != before
 
 
 def test_steady_state_has_no_writes_and_no_etcd_requests_after_an_operator_restart(world: HostedWorld) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.binding import ApiServerBinding, ApiServerBindingStatus
+from etcd_operator.api.binding import ApiServerBinding, ApiServerBindingStatus, BindingInternal
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.binding.plan import rules
 from etcd_operator.controllers.binding.plan.field_managers import manager_of_arguments
@@ -493,7 +493,9 @@ def test_workload_without_etcd_flags_is_refused_while_pods_use_another_etcd() ->
     assert reason(make_observation(workload=workload(), pods=(crashes,))) == ""
     assert reason(make_observation(workload=workload(), pods=(pod("p", workload(f"--etcd-servers={HOST}")),))) == ""
     assert reason(make_observation(workload=workload(), pods=(old,), binding=binding(allowDifferentData=True))) == ""
-    before = binding().model_copy(update={"status": ApiServerBindingStatus(current_etcd="Unknown")})
+    before = binding().model_copy(
+        update={"status": ApiServerBindingStatus(internal=BindingInternal(current_etcd="Unknown"))}
+    )
     assert reason(make_observation(workload=workload(replicas=0), binding=before)) == "CurrentEtcdUnknown"
     assert reason(make_observation(workload=workload(FOREIGN, replicas=0), binding=before)) == ""
 
@@ -600,10 +602,10 @@ def test_instance_start_times_are_reported() -> None:
 def test_ca_digest_is_reported_once_all_instances_trust_it() -> None:
     after = configured_workload(make_observation())
     both = (pod("p", after), pod("q", after))
-    assert status_json(make_observation(workload=after, pods=both))["caBundleDigest"] == ca_bundle_digest(
+    assert status_json(make_observation(workload=after, pods=both))["internal"]["caBundleDigest"] == ca_bundle_digest(
         ACCESS["ca.crt"]
     )
-    assert "caBundleDigest" not in status_json(make_observation(workload=after, pods=both[:1]))
+    assert "caBundleDigest" not in status_json(make_observation(workload=after, pods=both[:1])).get("internal", {})
 
 
 def test_workload_scaled_to_zero_is_bound() -> None:

@@ -232,12 +232,12 @@ def test_binding_that_is_recreated_during_the_incident_does_not_hide_it(world: H
 
 def test_report_does_not_block_a_ca_rotation(world: HostedWorld) -> None:
     cause_incident(world)
-    before = world.status["caBundleDigest"]
+    before = world.status["internal"]["caBundleDigest"]
     world.kube.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated CA"}))
     world.run()
     world.start_pod("first")
     world.run()
-    assert world.status["caBundleDigest"] != before
+    assert world.status["internal"]["caBundleDigest"] != before
     assert world.state == REPORTED
 
 

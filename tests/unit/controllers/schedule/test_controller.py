@@ -59,12 +59,12 @@ class World(Api):
         """Record that the store works. The simulator's tests cover the test of the store."""
         if raw := self.objects.get((KEY.kind, KEY.namespace, KEY.name)):
             task = store_check_task(EtcdBackupSchedule.model_validate(raw), EtcdClusterSpec())
-            raw["status"] = {**raw.get("status", {}), "checkedStore": task.id}
+            raw["status"] = {**raw.get("status", {}), "internal": {"checkedStore": task.id}}
 
     def finish(self, state: str = "Completed", **status: Any) -> None:
         """Finish all running backups with the given status."""
         reported = {"phase": state, "verified": "Checksum", "clusterID": "e1", "snapshotBytes": 2**20, **status}
-        reported.setdefault("keyAges", {"keys": status.get("keys", 0), "oldestRevisions": [0]})
+        reported.setdefault("internal", {"keyAges": {"keys": status.get("keys", 0), "oldestRevisions": [0]}})
         for (kind, _, name), item in list(self.objects.items()):
             if kind == "EtcdBackup" and not item.get("status"):
                 self.change(kind, name, {"status": reported})
@@ -405,7 +405,11 @@ def import_backup(world: World, day: int, state: str) -> None:
         "annotations": {BACKUP_ID: f"ns/{name}/original"},
     }
     spec = {"clusterRef": {"name": "a"}, "store": {"volume": {"claimName": "backups"}}}
-    status = {"phase": state, "verified": "Checksum", "keyAges": {"keys": 0} if state == "Completed" else None}
+    status = {
+        "phase": state,
+        "verified": "Checksum",
+        "internal": {"keyAges": {"keys": 0}} if state == "Completed" else {},
+    }
     world.put({"kind": "EtcdBackup", "metadata": metadata, "spec": spec, "status": status})
 
 

@@ -20,6 +20,8 @@ from unit.controllers.schedule.test_controller import HALF_AN_HOUR, World, impor
 
 RETENTIONS = [{"keepLast": 1}, {"maxAge": "1m"}, {"keepLast": 1, "maxAge": "1m"}]
 
+NO_KEY_AGES = {"keyAges": None}
+
 
 class Scheduled(World):
     """A schedule whose cluster has the etcd cluster ID `e1`."""
@@ -102,7 +104,7 @@ def run_with_keys(world: Scheduled, revision: int, *created_at: range, leased: i
     """Complete a run with one key for each revision in the ranges, with `leased` keys, and with `unread` keys."""
     ages = KeyAges.of(list(chain(*created_at)), sampled=bool(unread))
     key_ages = {"keys": ages.keys, "oldestRevisions": list(ages.oldest_revisions), "sampled": ages.sampled}
-    world.run(ages.keys + leased + unread, revision=revision, keyAges=key_ages)
+    world.run(ages.keys + leased + unread, revision=revision, internal={"keyAges": key_ages})
 
 
 @pytest.mark.parametrize("survivors", [0, 1, 63])
@@ -147,7 +149,7 @@ def test_message_explains_a_pause_between_backups_of_equal_size() -> None:
 def test_unknown_key_ages_pause_retention_until_a_backup_has_them(created_at: range, stays_paused: bool) -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))
-    world.run(901, 902, revision=1900, keyAges=None)
+    world.run(901, 902, revision=1900, internal=NO_KEY_AGES)
     assert (world.retained_keys(), world.is_paused()) == ([900, 901, 902], True)
     assert world.refusal()
     run_with_keys(world, 2000, created_at)
@@ -157,8 +159,8 @@ def test_unknown_key_ages_pause_retention_until_a_backup_has_them(created_at: ra
 def test_backup_with_unknown_key_ages_is_offered_beside_the_last_checked_one() -> None:
     world = Scheduled()
     run_with_keys(world, 200, range(200))
-    world.run(5000, revision=5000, keyAges=None)
-    world.run(0, revision=5001, keyAges=None)
+    world.run(5000, revision=5000, internal=NO_KEY_AGES)
+    world.run(0, revision=5001, internal=NO_KEY_AGES)
     status = world.named("EtcdBackupSchedule", "a")["status"]
     assert [backup["keys"] for backup in status["heldBackups"]] == [200, 5000]
     assert "most keys without a lease were deleted" in status["message"]
@@ -166,9 +168,9 @@ def test_backup_with_unknown_key_ages_is_offered_beside_the_last_checked_one() -
 
 def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
     world = Scheduled()
-    world.run(900, keyAges=None)
+    world.run(900, internal=NO_KEY_AGES)
     assert not world.is_paused()
-    world.run(901, keyAges=None)
+    world.run(901, internal=NO_KEY_AGES)
     world.accept(world.retained()[-1])
     assert (world.retained_keys(), world.is_paused()) == ([901], False)
 
@@ -179,7 +181,7 @@ def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
 )
 def test_earlier_backup_needs_no_key_ages_to_be_held(created_at: range, is_paused: bool) -> None:
     world = Scheduled()
-    world.run(900, revision=900, keyAges=None)
+    world.run(900, revision=900, internal=NO_KEY_AGES)
     run_with_keys(world, 1900, created_at, leased=900 - len(created_at))
     assert world.is_paused() == is_paused
 
@@ -205,7 +207,7 @@ def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))
     run_with_keys(world, 1900, range(1000, 1900))
-    world.run(900, revision=2000, keyAges=None)
+    world.run(900, revision=2000, internal=NO_KEY_AGES)
     assert world.is_paused()
 
 

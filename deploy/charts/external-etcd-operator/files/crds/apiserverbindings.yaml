@@ -411,15 +411,6 @@ spec:
                     for the API server.
                   type: string
                   maxLength: 512
-                caBundleDigest:
-                  description: Digest of the trusted CA bundle, recorded the last time that all instances were bound.
-                  type: string
-                  maxLength: 512
-                certificateDigest:
-                  description: Digest of the client certificate, recorded the last time that all control plane nodes
-                    were up to date.
-                  type: string
-                  maxLength: 512
                 targetUID:
                   description: UID of the target cluster's kube-system namespace, recorded on first use. No other
                     cluster can be bound.
@@ -513,12 +504,6 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
-                currentEtcd:
-                  description: Set to Unknown if the API server has used an etcd that its pod template does not
-                    name. The binding then does not treat the API server as new, even after its pods are gone.
-                  type: string
-                  enum:
-                    - Unknown
                 strayWrites:
                   description: Present if the API server ran on another etcd after it was bound. The binding is
                     not ready until you acknowledge the incident.
@@ -600,6 +585,27 @@ spec:
                   type: string
                   enum:
                     - Retired
+                internal:
+                  description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                  type: object
+                  properties:
+                    caBundleDigest:
+                      description: Digest of the trusted CA bundle, recorded the last time that all instances were
+                        bound.
+                      type: string
+                      maxLength: 512
+                    certificateDigest:
+                      description: Digest of the client certificate, recorded the last time that all control plane
+                        nodes were up to date.
+                      type: string
+                      maxLength: 512
+                    currentEtcd:
+                      description: Set to Unknown if the API server has used an etcd that its pod template does
+                        not name. The binding then does not treat the API server as new, even after its pods are
+                        gone.
+                      type: string
+                      enum:
+                        - Unknown
                 conditions:
                   description: |-
                     Conditions of the binding. Ready: the phase is Bound or Manual. Bound: all instances use the EtcdCluster, even if a problem blocks further updates. Degraded: a problem needs attention.

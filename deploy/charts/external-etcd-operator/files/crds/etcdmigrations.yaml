@@ -353,7 +353,7 @@ spec:
                     - keys
                     - revision
                     - leases
-                    - authEnabled
+                    - authenticationEnabled
                     - checkedAt
                   properties:
                     clusterID:
@@ -384,7 +384,7 @@ spec:
                     leases:
                       description: Number of leases.
                       type: integer
-                    authEnabled:
+                    authenticationEnabled:
                       description: Whether etcd's authentication is enabled.
                       type: boolean
                     endpoints:

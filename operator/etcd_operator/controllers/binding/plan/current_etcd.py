@@ -59,7 +59,7 @@ def _was_accepted(observed: Observation) -> bool:
 def _check_workload_is_new(observed: Observation) -> Problem | None:
     """Block a workload without --etcd-servers whose pods have an etcd anyway.
 
-    After those pods are gone, `status.currentEtcd` can be the only remaining evidence.
+    After those pods are gone, `status.internal.currentEtcd` can be the only remaining evidence.
     """
     state = f"{target_name(observed.binding)} has no --etcd-servers"
     for pod in observed.pods:
@@ -72,7 +72,7 @@ def _check_workload_is_new(observed: Observation) -> Problem | None:
     for pod in without_flag:
         if _has_passed_probe(observed, pod):
             return _unknown_etcd(f"{state}, but pod {pod.name} is ready, so a script in its image must provide them")
-    if observed.binding.status.current_etcd == "Unknown":
+    if observed.binding.status.internal.current_etcd == "Unknown":
         return _unknown_etcd(f"{state}, but its previous pods used another etcd")
     for pod in without_flag:
         if _has_not_exited_at_once(pod.container(observed.container_name)):

@@ -153,6 +153,7 @@ def _is_outdated(binding: KubeObject, ca_digest: str, certificate: str) -> bool:
     status, target = binding.status, binding.spec.get("target") or {}
     if not status.get("arguments") or "manual" in target:
         return False
-    return status.get("caBundleDigest") != ca_digest or (
-        "kubeadm" in target and status.get("certificateDigest") != certificate
+    loaded = status.get("internal") or {}
+    return loaded.get("caBundleDigest") != ca_digest or (
+        "kubeadm" in target and loaded.get("certificateDigest") != certificate
     )

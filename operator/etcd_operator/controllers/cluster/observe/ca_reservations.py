@@ -26,7 +26,7 @@ async def list_rival_reservations(
     """
     open_states = ("Requested", "Refused") if cluster.spec.tls.shared_with_namespaces else ("Requested",)
     undecided = [
-        reservation for reservation in cluster.status.ca_reservations or () if reservation.state in open_states
+        reservation for reservation in cluster.status.internal.ca_reservations or () if reservation.state in open_states
     ]
     if not undecided:
         return None
@@ -59,7 +59,7 @@ def _reservations_of(raw: Manifest, cluster: EtcdCluster) -> Iterator[RivalReser
     other, namespace = KubeObject(raw), cluster.metadata.namespace
     if other.namespace == namespace:
         return
-    for reservation in other.status.get("caReservations") or ():
+    for reservation in (other.status.get("internal") or {}).get("caReservations") or ():
         yield RivalReservation(
             reservation=CAReservation.model_validate(reservation),
             namespace=other.namespace,

@@ -386,7 +386,7 @@ class Observation:
     #: The existing Secrets that `secretRef` or `caRef` names.
     provided_ca_secrets: Mapping[Side, Secret] = field(default_factory=dict)
     certificate_requests: ObservedRequests = field(default_factory=ObservedRequests)
-    #: Read only while `status.caReservations` has an undecided entry. `None` if unknown.
+    #: Read only while `status.internal.caReservations` has an undecided entry. `None` if unknown.
     rival_reservations: tuple[RivalReservation, ...] | None = None
     initial_data: InitialData = InitialData()
     #: Requested only while restored data is verified, and `None` while in progress.

@@ -48,7 +48,7 @@ def accepted_reservations(observed: Observation, side: Side) -> list[CAReservati
     """Return the reservations that the stored status lists as accepted. See `ca_reservations`."""
     return [
         reservation
-        for reservation in observed.cluster.status.ca_reservations or ()
+        for reservation in observed.cluster.status.internal.ca_reservations or ()
         if (reservation.side, reservation.state) == (side, "Accepted")
     ]
 

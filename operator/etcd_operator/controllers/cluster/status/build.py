@@ -14,6 +14,7 @@ from etcd_operator.api.cluster.status import (
     DB_SIZE_TOLERANCE,
     Bootstrap,
     CertificateStatus,
+    ClusterInternal,
     Endpoints,
     EtcdClusterStatus,
     HelpersStatus,
@@ -29,6 +30,7 @@ from etcd_operator.controllers.cluster.operations.healing.slow_disks import fsyn
 from etcd_operator.controllers.cluster.operations.order import OPERATIONS
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import quorum_loss_status
 from etcd_operator.controllers.cluster.operations.restore.progress import build_restore_progress, reported_history
+from etcd_operator.controllers.cluster.operations.rollout.operation import restart_started_at
 from etcd_operator.controllers.cluster.operations.storage.cluster_id import claims_have_new_cluster_id
 from etcd_operator.controllers.cluster.operations.tls.ca_reservations import ca_reservations
 from etcd_operator.controllers.cluster.resources.secrets import client_endpoints, login_endpoint
@@ -119,7 +121,6 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         endpoints=_endpoints(state),
         members=tuple(_member_status(state, member, reports, external.get(member.name)) for member in members.members),
         certificates=_certificates(state) or None,
-        ca_reservations=ca_reservations(state) or None,
         access_control=access_control_status(state),
         key_prefixes=prefix_owners(observed) or None,
         pending_changes=pending_changes(state, reports),
@@ -129,6 +130,9 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         quorum_lost=None if reports.first(ReportKind.OUTAGE) else quorum_loss_status(state, lost=is_quorum_lost),
         restore=_restore(state, restore, outcome),
         restore_history=reported_history(state, restore),
+        internal=ClusterInternal(
+            ca_reservations=ca_reservations(state) or None, restart_started_at=restart_started_at(state)
+        ),
         conditions=conditions(
             (ready, available, progressing, degraded, up_to_date, *filter(None, (warning, deletion))),
             observed.cluster.status.conditions,

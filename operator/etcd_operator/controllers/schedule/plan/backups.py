@@ -89,7 +89,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         is_damaged=BackupReason.DAMAGED in reasons,
         presence=Presence.of(etcd_backup),
         accepted=accepted_entries(etcd_backup),
-        catalog=status.catalog,
+        catalog=status.internal.catalog,
     )
 
 

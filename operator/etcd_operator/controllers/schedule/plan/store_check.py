@@ -38,18 +38,18 @@ def store_check_task(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> 
 
 
 def checked_store(observed: Observation) -> str | None:
-    """Return the value of `status.checkedStore`."""
+    """Return the value of `status.internal.checkedStore`."""
     check = observed.store_check
     if check and isinstance(check.result, Succeeded):
         return check.task.id
-    return observed.schedule.status.checked_store
+    return observed.schedule.status.internal.checked_store
 
 
 def checked_catalog(observed: Observation) -> CatalogSummary | None:
-    """Return the value of `status.catalog`: what the test found in the present store, until a backup has listed it."""
+    """Return what the test found in the present store, until a backup has listed it."""
     check, status = observed.store_check, observed.schedule.status
-    if status.checked_store == store_check_task(observed.schedule, EtcdClusterSpec()).id:
-        catalog = status.catalog
+    if status.internal.checked_store == store_check_task(observed.schedule, EtcdClusterSpec()).id:
+        catalog = status.internal.catalog
     elif check and isinstance(check.result, Succeeded):
         catalog = parse_summary(check.result.result.get("catalog"), observed.at)
     else:
@@ -63,7 +63,7 @@ def plan_store_check(observed: Observation) -> Plan:
     check = observed.store_check
     if check is None:
         return Plan()
-    if observed.is_suspended or observed.schedule.status.checked_store == check.task.id:
+    if observed.is_suspended or observed.schedule.status.internal.checked_store == check.task.id:
         return Plan(steps=check.cleanup_steps())
     if isinstance(check.result, Succeeded):
         return Plan()

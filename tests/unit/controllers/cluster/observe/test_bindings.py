@@ -53,18 +53,22 @@ def binding(name: str = "b", namespace: str = "ns", *, reference: Manifest | Non
 @pytest.mark.parametrize(
     ("found", "expected"),
     [
-        pytest.param(binding(arguments=["--x"], caBundleDigest=NEW), (), id="trusts it"),
-        pytest.param(binding(arguments=["--x"], caBundleDigest="old"), ("ns/b",), id="trusts another"),
+        pytest.param(binding(arguments=["--x"], internal={"caBundleDigest": NEW}), (), id="trusts it"),
+        pytest.param(binding(arguments=["--x"], internal={"caBundleDigest": "old"}), ("ns/b",), id="trusts another"),
         pytest.param(binding(arguments=["--x"]), ("ns/b",), id="never fully healthy"),
         pytest.param(binding(), (), id="never configured"),
-        pytest.param(binding("nodes", arguments=["--x"], caBundleDigest=NEW), ("ns/nodes",), id="nodes never reported"),
         pytest.param(
-            binding("nodes", arguments=["--x"], caBundleDigest=NEW, certificateDigest="old"),
+            binding("nodes", arguments=["--x"], internal={"caBundleDigest": NEW}),
+            ("ns/nodes",),
+            id="nodes never reported",
+        ),
+        pytest.param(
+            binding("nodes", arguments=["--x"], internal={"caBundleDigest": NEW, "certificateDigest": "old"}),
             ("ns/nodes",),
             id="older certificates",
         ),
         pytest.param(
-            binding("nodes", arguments=["--x"], caBundleDigest=NEW, certificateDigest=NEWEST),
+            binding("nodes", arguments=["--x"], internal={"caBundleDigest": NEW, "certificateDigest": NEWEST}),
             (),
             id="newest certificates",
         ),
@@ -92,7 +96,7 @@ def test_configured_bindings_without_new_ca_are_reported(found: Manifest, expect
 
 
 def test_confined_nodes_are_compared_with_their_own_certificate() -> None:
-    nodes = binding("nodes", arguments=["--x"], caBundleDigest=NEW, certificateDigest=NEWEST)
+    nodes = binding("nodes", arguments=["--x"], internal={"caBundleDigest": NEW, "certificateDigest": NEWEST})
     cluster = {"metadata": CLUSTER["metadata"], "spec": {"accessControl": {"enabled": True}}}
     listed = ListedBindings(items=[nodes])
     assert outdated_bindings(listed, cluster, b"new", with_certificate(client_secret_of(cluster, nodes))) == ()

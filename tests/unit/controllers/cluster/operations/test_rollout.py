@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.base import Condition
+from etcd_operator.api.cluster.status import ClusterInternal
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, MoveLeader, Outcome
 from etcd_operator.controllers.cluster.operations.healing.grace_period import choose_remediation
 from etcd_operator.controllers.cluster.operations.rollout.restart import (
@@ -178,7 +179,9 @@ def test_reverted_change_is_reported_as_planned_restart() -> None:
     condition = progressing_condition(make_state(observed), Outcome(plan=plan_for(observed)))
     assert condition.reason == "RestartingMembers"
     moment = "2026-11-21T11:59:59Z"
-    status = observed.cluster.status.model_copy(update={"restart_started_at": NOW - timedelta(seconds=1)})
+    status = observed.cluster.status.model_copy(
+        update={"internal": ClusterInternal(restart_started_at=NOW - timedelta(seconds=1))}
+    )
     back = simulate_restart(observed, "a-1")
     annotations = back.objects.pods["a-1"].annotations
     starting = pod("a-1", ready=False, uid="new", created=moment, annotations=annotations)
@@ -198,7 +201,7 @@ def test_earlier_restart_does_not_explain_a_later_failure() -> None:
         )
         observed = sync_objects(again)
     assert plan_for(observed).rule == "steady_state"
-    status = observed.cluster.status.model_copy(update={"restart_started_at": NOW})
+    status = observed.cluster.status.model_copy(update={"internal": ClusterInternal(restart_started_at=NOW)})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
     assert make_state(observed).applied.member_record("a-1").outdated_pod
     hung = with_pod(with_answer(observed, "a-1", no_response()), "a-1", ready=False)

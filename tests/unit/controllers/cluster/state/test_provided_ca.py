@@ -9,6 +9,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
+from etcd_operator.api.cluster.status import ClusterInternal
 from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.secrets import peer_leaf
@@ -48,7 +49,7 @@ def with_provided_ca(observed: Observation, of: KeyPair | None = USER_CA, **data
     fields |= {key.replace("_", "."): value for key, value in data.items()}
     encoded = {key: base64.b64encode(value).decode() for key, value in fields.items() if value is not None}
     claim = CAReservation(side="client", public_key=public_key_digest(of.cert_pem), state="Accepted")
-    status = observed.cluster.status.model_copy(update={"ca_reservations": (claim,)})
+    status = observed.cluster.status.model_copy(update={"internal": ClusterInternal(ca_reservations=(claim,))})
     return replace(
         observed,
         cluster=observed.cluster.model_copy(update={"status": status}),

@@ -14,11 +14,11 @@ from etcd_operator.controllers.cluster.operations.rollout.restart import (
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 
 
-def _started_at(state: ClusterState) -> datetime | None:
+def restart_started_at(state: ClusterState) -> datetime | None:
     """Return when the restart began. A member that fails with a known problem no longer counts as restarting."""
     if not is_restarting_members(state) or any(member.lasting_problem for member in state.membership.unhealthy):
         return None
-    return state.observed.cluster.status.restart_started_at or state.observed.at
+    return state.observed.cluster.status.internal.restart_started_at or state.observed.at
 
 
 def _reports(state: ClusterState) -> Iterator[Report]:
@@ -37,5 +37,4 @@ RESTART = Operation(
     is_active=is_restarting_members,
     progress=Progress(Reason.RESTARTING_MEMBERS, describe_rolling_restart),
     reports=_reports,
-    status_fields=lambda state: {"restart_started_at": _started_at(state)},
 )

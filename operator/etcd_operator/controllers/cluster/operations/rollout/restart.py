@@ -249,7 +249,7 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
     """Whether the member is restarting to return to the applied spec after the user reverted a change.
 
     Once the member's configuration file is reverted, the only remaining sign of the restart is a pod that was created
-    after `status.restartStartedAt`.
+    after `status.internal.restartStartedAt`.
     """
     applied, member_record = state.applied, state.applied.member_record(member.name)
     if applied.target_hash != applied.template_hash:
@@ -258,7 +258,7 @@ def _is_reverting(state: ClusterState, member: MemberState) -> bool:
         return True
     if member_record.is_outdated_pod(member.pod):
         return True
-    since = state.observed.cluster.status.restart_started_at
+    since = state.observed.cluster.status.internal.restart_started_at
     if since is None or not member_record.outdated_pod or _has_recovered(member):
         return False
     return member.pod is None or member.pod.created_at >= since
@@ -321,7 +321,7 @@ def _was_restarted_for_rotation(state: ClusterState, member: MemberState) -> boo
     """Whether a rolling restart for a CA rotation has started, and has reached this member."""
     if state.rotating_ca is None or state.rotating_ca.phase is Phase.REISSUE:
         return False
-    if state.observed.cluster.status.restart_started_at is None:
+    if state.observed.cluster.status.internal.restart_started_at is None:
         return False
     return member.pod is None or member.pod.is_terminating or not sides_to_restart_for(state.applied, member.pod)
 

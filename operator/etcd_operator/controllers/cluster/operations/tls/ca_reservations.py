@@ -1,8 +1,8 @@
 """Keeps clusters in different namespaces from sharing a client CA, unless both agree.
 
 etcd accepts every certificate from its client CA, and each cluster gets one for the user root. A cluster therefore uses
-an issuer or a provided CA only after its reservation in `status.caReservations` is accepted. Tenants cannot write the
-status.
+an issuer or a provided CA only after its reservation in `status.internal.caReservations` is accepted. Tenants cannot
+write the status.
 
 1. The cluster publishes the reservation as Requested. The CA of an issuer is still unknown.
 2. Unless the issuer itself is taken, a probe reveals its CA: a request whose private key is discarded.
@@ -103,7 +103,9 @@ def _published(state: ClusterState, side: Side) -> list[CAReservation]:
     """Return the reservations in the status. A change of the spec ends a refusal, so that it is checked again."""
     cluster = state.observed.cluster
     is_edited = cluster.status.observed_generation != cluster.metadata.generation
-    reservations = (reservation for reservation in cluster.status.ca_reservations or () if reservation.side == side)
+    reservations = (
+        reservation for reservation in cluster.status.internal.ca_reservations or () if reservation.side == side
+    )
     return [reservation for reservation in reservations if not (is_edited and reservation.state == "Refused")]
 
 

@@ -245,7 +245,7 @@ def test_crashing_joiner_is_not_replaced() -> None:
 
 
 def test_member_that_fails_during_a_ca_rotation_is_not_replaced() -> None:
-    base = OVERDUE + given.status(restart_started_at=NOW)
+    base = OVERDUE + given.status(internal={"restartStartedAt": NOW})
     assert_prevents(
         given.derived(rotating_ca=StoredCA(side="peer", signer=make_ca("peer"), next=make_ca("new"))),
         replace_unhealthy_member,

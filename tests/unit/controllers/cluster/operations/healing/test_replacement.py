@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.status import EtcdClusterStatus
+from etcd_operator.api.cluster.status import ClusterInternal, EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.steps import (
     Annotate,
     Apply,
@@ -487,7 +487,7 @@ def test_hung_member_does_not_block_another_replacement() -> None:
 def test_ca_rotation_does_not_spread_change_to_second_hung_member(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(test_ca_rotation, "PLAN", make_applied(members=5))
     observed = with_phase_applied(observation(members=5), in_phase("client", Phase.TRUST))
-    status = observed.cluster.status.model_copy(update={"restart_started_at": LONG_AGO})
+    status = observed.cluster.status.model_copy(update={"internal": ClusterInternal(restart_started_at=LONG_AGO)})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
     observed = sync_objects(down(simulate_restart(with_spec(observed, options=OPTIONS), "a-1"), "a-1"))
     observed = with_unhealthy_interval(with_unhealthy_member(observed, "a-2"), "a-2")

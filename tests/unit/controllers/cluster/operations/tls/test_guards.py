@@ -62,7 +62,7 @@ RESERVATION = CAReservation(side="client", public_key=public_key_digest(USER_CA.
 
 
 def reserved(**fields: Any) -> Change:
-    return given.status(observed_generation=1, ca_reservations=[RESERVATION.model_copy(update=fields)])
+    return given.status(observed_generation=1, internal={"caReservations": [RESERVATION.model_copy(update=fields)]})
 
 
 def rival(*, age_days: int = -1, has_agreed: bool = False, **fields: Any) -> Change:
@@ -102,7 +102,7 @@ ACCEPTED_ISSUER = USING_ISSUER + reserved(issuer=ISSUER.id, state="Accepted")
 
 @cases(
     rivals_unknown=given.observed(rival_reservations=None),
-    unpublished=given.status(ca_reservations=None),
+    unpublished=given.status(internal={}),
     other_ca_was_accepted=reserved(public_key="other", state="Accepted"),
     other_side_was_accepted=reserved(side="peer", state="Accepted"),
     refused_earlier=reserved(state="Refused"),
