@@ -84,7 +84,7 @@ def _get_cluster_with_current_id(kubectl: Kubectl, name: str, options: ChangeOpt
     manifest = objects.get_manifest(kubectl, EtcdCluster, name)
     done = Progress("The earlier request was withdrawn.", done=True)
     outcome = "No recovery was requested."
-    changes.wait(kubectl, EtcdCluster, manifest, lambda _: done, options.timeout_seconds, after_timeout=outcome)
+    changes.wait(kubectl, EtcdCluster, manifest, lambda _: done, options.timeout_seconds, outcome=outcome)
     return changes.get_active_cluster(kubectl, name)
 
 
