@@ -169,7 +169,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
         request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
         message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
         return Plan(steps=submit(observed, request, Event(type="Normal", reason="RollingBack", message=message)))
-    message = "No data was restored. The restore does not start while spec.rollback is true."
+    message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
     return Problem(reason=RestoreReason.CANCELED, message=message)
 
 
