@@ -2,7 +2,6 @@
 
 import random
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from etcd_operator.api.binding import ApiServerBinding, ApiServerBindingStatus, has_migration
@@ -16,9 +15,11 @@ from etcd_operator.controllers.binding.observe.drift import DriftHistory
 from etcd_operator.controllers.binding.observe.history import TemplateHistory
 from etcd_operator.controllers.binding.observe.leases import LeaseReader, LeaseWatch, ProcessKey
 from etcd_operator.controllers.binding.observe.observer import Observer, workload_key
-from etcd_operator.controllers.binding.plan import deletion, migration, renewal, rules, served_data, stray_writes
-from etcd_operator.controllers.binding.plan.configuration import Missing, plan_configuration, plan_restart
-from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_object
+from etcd_operator.controllers.binding.plan import deletion, migration, rules
+from etcd_operator.controllers.binding.plan.configuration import Missing
+from etcd_operator.controllers.binding.plan.migration import MigrationPlan
+from etcd_operator.controllers.binding.plan.order import plan_binding
+from etcd_operator.controllers.binding.plan.steps import BindingPlan
 from etcd_operator.controllers.binding.state import client_config
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
@@ -28,6 +29,7 @@ from etcd_operator.controllers.binding.status import (
     build_status,
     has_changed,
     status_events,
+    withdraw_readiness,
 )
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.apiserver.reasons import Reason
@@ -68,9 +70,11 @@ class WatchedWorkload:
 class BindingMemory(Memory):
     """The in-memory state of one binding. Times are monotonic seconds."""
 
-    #: Whether the last reconcile wrote something, or needed more than the watch cache to find its outcome.
+    #: Whether the last reconcile wrote or waited for something, so that the next one is unlikely to be idle.
     needs_live_read: bool = False
-    #: Whether this process has ensured the tenant marker. It is lost if the operator's namespace is recreated.
+    #: The rejected writes that the status does not report yet, by `Step.action`. They are retried after it does.
+    rejections: dict[str, Problem] = field(default_factory=dict)
+    #: Whether this process has created the tenant markers.
     is_tenant_marked: bool = False
     drift: DriftHistory = field(default_factory=DriftHistory)
     #: The last data comparison as (time, whether the API server was stopped, result).
@@ -115,50 +119,34 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         if memory.needs_live_read or has_migration(raw):
             return None
         observed = await self._observe(memory, raw, refresh=False)
-        record_steps, observed = served_data.update_records(observed)
-        if record_steps or plan_restart(observed) or _must_mark_tenant(memory, observed):
-            return None
         desired = client_config.desired_client_config(observed)
-        plan = BindingPlan(problem=rules.find_problem(observed, desired))
-        if plan.problem is None and (desired is None or plan_configuration(observed, desired) != BindingPlan()):
+        plan = plan_binding(observed, desired)
+        if isinstance(plan, Missing) or not plan.is_idle:
             return None
-        if plan.problem is not None and renewal.plan_renewal(observed, desired):
+        if has_changed(build_status(observed, desired, plan.problem), observed):
             return None
-        if has_changed(build_status(observed, desired, plan.problem), observed) or _record_stray_writes(observed, plan):
-            return None
-        memory.drift.record(observed, plan, self._clock.monotonic())
         return await self._report(memory, observed, desired, plan)
 
     async def sync(self, memory: BindingMemory, raw: Manifest) -> Result:
         observed = await self._observe(memory, raw, refresh=True)
         desired = client_config.desired_client_config(observed)
-        rejection = None
+        while isinstance(plan := plan_binding(observed, desired), Missing):
+            observed = await self._read_missing(memory, observed, desired, plan)
+        memory.needs_live_read = not plan.is_idle
         try:
-            record_steps, updated = served_data.update_records(observed)
-            await self._execute(memory, observed, record_steps)
-            observed = updated
-            if restart := plan_restart(observed):
-                await self._execute(memory, observed, restart.steps)
-                memory.drift.record(observed, restart, self._clock.monotonic())
-                if restart.problem is None:
-                    problem = rules.find_problem(observed, desired)
-                    await self._publish(memory, observed, build_status(observed, desired, problem, pending=True))
-                    return Result(requeue_after=0.0)
-                rejection = restart.problem
-            if _must_mark_tenant(memory, observed):
-                await self._execute(memory, observed, served_data.mark_tenants(observed))
-                memory.is_tenant_marked = True
+            await self._execute(memory, observed, plan.steps)
         except RejectedError as rejected:
-            rejection = rejected.problem
-        if observed.binding.migration is not None:
-            return await self._sync_migration(memory, observed, desired)
-        plan = BindingPlan(problem=_combine(rules.find_problem(observed, desired), rejection))
-        memory.needs_live_read = plan.problem is None
-        if plan.problem is None and desired is not None:
-            plan = await self._configure(memory, observed, desired)
-            memory.needs_live_read = not plan.is_configured
-        if plan.problem is not None and (steps := renewal.plan_renewal(observed, desired)):
-            plan = await self._renew(memory, observed, plan.problem, steps)
+            memory.rejections[rejected.step.action()] = rejected.problem
+            return await self._defer_status(memory, observed, desired, plan.problem or rejected.problem)
+        except Unavailable:
+            # During a migration, the API server may still use the etcd whose writes are blocked.
+            if not isinstance(plan, MigrationPlan):
+                raise
+        memory.is_tenant_marked |= plan.marks_tenants
+        if plan.defers_status:
+            return await self._defer_status(memory, observed, desired, plan.problem)
+        if isinstance(plan, MigrationPlan):
+            return await self._report_migration(memory, observed, desired, plan)
         return await self._report(memory, observed, desired, plan)
 
     async def finalize(self, memory: BindingMemory, raw: Manifest) -> Result:
@@ -192,55 +180,32 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         return (*self.live_conditions, "ReadyForCutover") if is_reported else self.live_conditions
 
     async def _observe(self, memory: BindingMemory, raw: Manifest, *, refresh: bool) -> Observation:
-        """Read the Kubernetes objects, and add the evidence of where the API server stores its data."""
+        """Read the Kubernetes objects. Add the evidence of where the API server stores its data, and the memory."""
         memory.watched = None
         self._set_dependencies(memory, *_dependency_keys(raw))  # Before the reads, so that no later event is lost.
         observed = await self._observer.observe(raw, self._clock.now(), refresh=refresh)
         desired = client_config.desired_client_config(observed)
+        since = memory.unresponsive_since
+        is_overdue = since is not None and self._clock.monotonic() - since >= RESPONSE_GRACE_SECONDS
         return replace(
             observed,
             leases=await self._leases.read(observed, desired, memory.lease_watches, self._clock.monotonic()),
             revisions=await memory.history.read(self._kube, observed),
             drift=memory.drift.summarize(observed, self._clock.monotonic()),
             operator_namespace=self._context.settings.lease_namespace,
+            rejections=dict(memory.rejections),
+            is_tenant_marked=memory.is_tenant_marked,
+            is_response_overdue=is_overdue,
         )
 
-    async def _execute(self, memory: BindingMemory, observed: Observation, steps: Iterable[Step]) -> None:
-        """Send the steps in order. Raises `RejectedError` or `KubeError`."""
-        executor = BindingExecutor(
-            context=self._context,
-            raw=observed.raw,
-            failed_writes=memory.failed_writes,
-            observed=observed,
-            control_planes=self._control_planes,
-        )
-        await executor.execute(steps)
-
-    async def _configure(self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig) -> BindingPlan:
-        """Plan and execute the next change of the API servers. Return the plan, or the rejection of a step."""
-        while isinstance(plan := plan_configuration(observed, desired), Missing):
-            if plan is Missing.PROBE_ERRORS:
-                observed = replace(observed, probe_errors=await self._observer.probe_endpoints(observed, desired))
-            else:
-                observed = replace(observed, comparison=await self._compare(memory, observed, desired))
-        try:
-            await self._execute(memory, observed, plan.steps)
-        except RejectedError as rejected:
-            return BindingPlan(problem=rejected.problem)
-        memory.drift.record(observed, plan, self._clock.monotonic())
-        self._emit_events(observed.raw, plan.events)
-        return plan
-
-    async def _renew(
-        self, memory: BindingMemory, observed: Observation, problem: Problem, steps: Iterable[Step]
-    ) -> BindingPlan:
-        """Send the steps of a renewal. Return a plan that still reports the problem."""
-        try:
-            await self._execute(memory, observed, steps)
-        except RejectedError as rejected:
-            message = sentences(problem.message, rejected.problem.message, "The client certificate is not renewed.")
-            return BindingPlan(problem=replace(problem, message=message, transient=False))
-        return BindingPlan(problem=problem, requeue_after=ROLLOUT_POLL_SECONDS)
+    async def _read_missing(
+        self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, missing: Missing
+    ) -> Observation:
+        """Add what the plan needs to know from etcd."""
+        assert desired is not None
+        if missing is Missing.PROBE_ERRORS:
+            return replace(observed, probe_errors=await self._observer.probe_endpoints(observed, desired))
+        return replace(observed, comparison=await self._compare(memory, observed, desired))
 
     async def _compare(self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig) -> Comparison:
         """Compare the current and desired etcd. A cached result can block a change but never allows one."""
@@ -253,34 +218,16 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         memory.comparison = (self._clock.monotonic(), stopped, comparison)
         return comparison
 
-    async def _sync_migration(
-        self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None
-    ) -> Result:
-        now = self._clock.monotonic()
-        unresponsive_since = now if memory.unresponsive_since is None else memory.unresponsive_since
-        plan = migration.plan_migration(
-            observed, desired, is_overdue=now - unresponsive_since >= RESPONSE_GRACE_SECONDS
+    async def _execute(self, memory: BindingMemory, observed: Observation, steps: Iterable[Step]) -> None:
+        """Send the steps in order. Raises `RejectedError` or `KubeError`."""
+        executor = BindingExecutor(
+            context=self._context,
+            raw=observed.raw,
+            failed_writes=memory.failed_writes,
+            observed=observed,
+            control_planes=self._control_planes,
         )
-        memory.unresponsive_since = unresponsive_since if plan.is_unresponsive else None
-        memory.needs_live_read = True
-        needs_finalizer = observed.is_standby or migration.plan_withdrawal(observed) != ()
-        if steps := update_metadata(observed.binding, finalizers={BINDING_FINALIZER: needs_finalizer}):
-            await self._execute(memory, observed, steps)
-            return Result(requeue_after=0.0)
-        try:
-            # The API server may still use the etcd whose writes the migration blocks.
-            with suppress(Unavailable):
-                await self._execute(memory, observed, plan.steps)
-        except RejectedError as rejected:
-            plan = replace(plan, problem=rejected.problem)
-        if migration.has_opened(observed):
-            # Reconnect. A load balancer keeps a connection on one API server, which may never switch away from the
-            # migration's source etcd.
-            await self.release(memory)
-        await self._publish(memory, observed, build_migration_status(observed, desired, plan))
-        if observed.is_standby or plan.steps:
-            return Result(requeue_after=ROLLOUT_POLL_SECONDS)
-        return self._next_poll(memory, observed, is_blocked=bool(plan.problem or plan.waiting_for))
+        await executor.execute(steps)
 
     async def _withdraw_agents(self, memory: BindingMemory, observed: Observation) -> BindingPlan:
         plan = deletion.withdraw_agents(observed)
@@ -319,10 +266,9 @@ class ApiServerBindingController(BaseController[BindingMemory]):
     async def _report(
         self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, plan: BindingPlan
     ) -> Result:
-        try:
-            await self._execute(memory, observed, _record_stray_writes(observed, plan))
-        except RejectedError as rejected:
-            plan = BindingPlan(problem=plan.problem or rejected.problem)
+        """Publish the outcome of a plan whose steps have all succeeded, and schedule the next reconcile."""
+        memory.drift.record(observed, plan, self._clock.monotonic())
+        self._emit_events(observed.raw, plan.events)
         status = build_status(observed, desired, plan.problem, pending=plan.is_pending, note=plan.waiting)
         await self._publish(memory, observed, status)
         if plan.requeue_after is not None:
@@ -335,14 +281,39 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         )
         if is_rolling_out and plan.problem is None:
             return self._retry_blocked(memory, ROLLOUT_POLL_SECONDS)
-        if plan.is_configured and (workload := workload_key(observed.binding)):
+        if plan.is_configured and plan.problem is None and (workload := workload_key(observed.binding)):
             seconds = max(MIN_WATCHED_SECONDS, WATCHED_SECONDS_PER_BINDING * len(self._memories))
             memory.watched = WatchedWorkload(resource=BY_KIND[workload.kind], read_at=self._clock.monotonic() + seconds)
         return self._next_poll(memory, observed, is_blocked=plan.problem is not None)
 
+    async def _report_migration(
+        self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, plan: MigrationPlan
+    ) -> Result:
+        if not plan.is_unresponsive:
+            memory.unresponsive_since = None
+        elif memory.unresponsive_since is None:
+            memory.unresponsive_since = self._clock.monotonic()
+        if migration.has_opened(observed):
+            # Reconnect. A load balancer keeps a connection on one API server, which may never switch away from the
+            # migration's source etcd.
+            await self.release(memory)
+        await self._publish(memory, observed, build_migration_status(observed, desired, plan))
+        if observed.is_standby or plan.steps:
+            return Result(requeue_after=ROLLOUT_POLL_SECONDS)
+        return self._next_poll(memory, observed, is_blocked=bool(plan.problem or plan.waiting_for))
+
+    async def _defer_status(
+        self, memory: BindingMemory, observed: Observation, desired: EtcdClientConfig | None, problem: Problem | None
+    ) -> Result:
+        """Leave the status to an immediate next reconcile, except for a Ready condition that is no longer true."""
+        if status := withdraw_readiness(observed, desired, problem):
+            await self._write_status(memory.key, observed.raw, status, status_events(observed, status))
+        return Result(requeue_after=0.0)
+
     async def _publish(self, memory: BindingMemory, observed: Observation, status: ApiServerBindingStatus) -> None:
         events = status_events(observed, status)
         await self._write_status(memory.key, observed.raw, status, events, is_due=has_changed(status, observed))
+        memory.rejections.clear()
 
     def _next_poll(self, memory: BindingMemory, observed: Observation, *, is_blocked: bool) -> Result:
         if is_blocked:
@@ -366,22 +337,3 @@ def _failed_withdrawal(error: Exception) -> Problem:
     return Problem(
         reason=Reason.REQUEST_REJECTED, message=sentences(str(error)), transient=isinstance(error, Unavailable)
     )
-
-
-def _record_stray_writes(observed: Observation, plan: BindingPlan) -> tuple[Step, ...]:
-    is_blocked = plan.problem is not None
-    record = stray_writes.plan_record(observed, is_configured=plan.is_configured, is_blocked=is_blocked)
-    return patch_object(observed.record_config_map, stray_writes.record_patch(observed, record, is_blocked=is_blocked))
-
-
-def _combine(precondition: Problem | None, rejection: Problem | None) -> Problem | None:
-    """Keep a failed precondition from hiding that a restart or a record is missing too."""
-    if precondition and rejection:
-        message = sentences(rejection.message, precondition.message)
-        return replace(precondition, message=message, transient=precondition.transient and rejection.transient)
-    return precondition or rejection
-
-
-def _must_mark_tenant(memory: BindingMemory, observed: Observation) -> bool:
-    has_record = observed.data_record is not None
-    return has_record and client_config.is_cross_namespace(observed) and not memory.is_tenant_marked

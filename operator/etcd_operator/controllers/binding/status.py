@@ -57,6 +57,8 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import certificate_digest
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, list_names, sentences
 
+_READY_PHASES = ("Bound", "Manual")
+
 
 @dataclass(frozen=True, slots=True)
 class _Report:
@@ -146,7 +148,7 @@ def _stays_bound(observed: Observation, desired: EtcdClientConfig | None) -> boo
 
 def _with_split_prefix(observed: Observation, report: _Report) -> _Report:
     """Keep a binding from being ready while another API server on its prefix stores Events elsewhere."""
-    if report.phase not in ("Bound", "Manual"):
+    if report.phase not in _READY_PHASES:
         return report
     split = find_split_prefix(observed)
     return replace(report, phase="Degraded", reason=split.reason, message=split.message) if split else report
@@ -199,6 +201,24 @@ def build_status(
             "stray_writes": incident,
             "stacked_etcd": "Retired" if is_retired else None,
         }
+    )
+
+
+def withdraw_readiness(
+    observed: Observation, desired: EtcdClientConfig | None, problem: Problem | None
+) -> ApiServerBindingStatus | None:
+    """Return the stored status with new conditions if it says Ready and the observation does not, or else None.
+
+    The other fields stay, because new arguments must pass the checks of a complete plan first.
+    """
+    previous = observed.binding.status
+    if previous.phase not in _READY_PHASES:
+        return None
+    status = build_status(observed, desired, problem, pending=True)
+    if status.phase in _READY_PHASES:
+        return None
+    return previous.model_copy(
+        update={"phase": status.phase, "message": status.message, "conditions": status.conditions}
     )
 
 
@@ -304,7 +324,7 @@ def _status(
 
 
 def _condition_states(report: _Report) -> Iterator[ConditionState]:
-    is_ready = report.phase in ("Bound", "Manual")
+    is_ready = report.phase in _READY_PHASES
     yield ConditionState("Ready", "True" if is_ready else "False", report.reason, report.message)
     yield ConditionState("Bound", report.bound, report.reason, report.message)
     if report.phase == "Degraded":

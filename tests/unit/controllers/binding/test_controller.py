@@ -398,7 +398,8 @@ def test_extra_key_in_secret_copy_causes_no_write(kube: FakeKube, reconcile: Rec
     assert secret_copy["type"] == "kubernetes.io/tls"
     kube.put("Secret", "b-etcd-client", {**secret_copy, "data": {**secret_copy["data"], "more": ""}})
     kube.writes.clear()
-    assert all(result.requeue_after for result in reconcile(3))
+    _, *results = reconcile(4)  # A new operator first makes sure that the tenant marker exists.
+    assert all(result.requeue_after for result in results)
     assert kube.writes == []
 
 

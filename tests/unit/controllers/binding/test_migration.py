@@ -255,7 +255,7 @@ def set_extra_argument(migration: Migration) -> None:
 )
 def test_check_reports_blockers(migration: Migration, change: Callable[[Migration], None], reason: str) -> None:
     change(migration)
-    migration.bind(1, migration=CHECK)
+    migration.bind(2, migration=CHECK)
     assert migration.verdict == ("False", reason)
     assert "allowHostCluster" not in migration.binding.status["message"]
 

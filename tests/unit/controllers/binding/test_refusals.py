@@ -166,8 +166,8 @@ def test_secret_of_something_else_is_not_overwritten() -> None:
 
 
 def test_tenant_is_marked_before_its_data_is_recorded() -> None:
-    own, _ = served_data.update_records(make_observation(), is_switching=True)
-    guest, _ = served_data.update_records(make_observation(binding=GUEST), is_switching=True)
+    own = served_data.update_records(make_observation(), is_switching=True)
+    guest = served_data.update_records(make_observation(binding=GUEST), is_switching=True)
     assert [type(step) for step in own] == [Apply]
     assert guest[0].action() == "create ConfigMap etcd-tenant.ns.a.guest"
 
@@ -215,7 +215,7 @@ def test_cluster_that_has_not_bootstrapped_is_neither_used_nor_recorded() -> Non
     assert client_config.desired_client_config(make_observation())
     observed = with_cluster(make_observation(), status={"bootstrap": None})
     assert client_config.desired_client_config(observed) is None
-    assert served_data.update_records(observed, is_switching=True)[0] == ()
+    assert served_data.update_records(observed, is_switching=True) == ()
 
 
 def test_switch_needs_every_endpoint_and_both_sides_of_the_comparison() -> None:

@@ -133,7 +133,7 @@ def test_consent_restarts_only_a_workload_that_uses_just_the_cluster(
         kube.put("Deployment", "api", deployment("--etcd-servers=http://old:2379"))
     put_cluster(kube, "2", uid="second", accepted="second")
 
-    reconcile(1)
+    reconcile(2)
 
     template = kube.named("Deployment", "api")["spec"]["template"]
     assert (CLUSTER_ID in template.get("metadata", {}).get("annotations", {})) == (not change)

@@ -83,13 +83,14 @@ class Observer:
             for events in _find_events_clusters(base, observed.served_data)
         }
         requested = events_clusters.pop(requested_events_cluster(raw) or "", None)
-        return replace(
+        observed = replace(
             observed,
             secret_copy=Secret.optional(secret_copy),
             events=requested,
             former_events=tuple(events_clusters.values()),
             host_addresses=await self._host_addresses() if refresh else frozenset(),
         )
+        return _without_released_clusters(observed)
 
     async def _with_cluster(self, reader: Reader, base: Observation, *, refresh: bool) -> Observation:
         """Add one EtcdCluster with its client Secret and its other bindings, if it allows this binding."""
@@ -272,6 +273,17 @@ def _find_events_clusters(base: Observation, served: ServedData | None) -> Itera
         binding = ApiServerBinding.model_validate(raw)
         is_settled = served is not None and served.settled_events_cluster == name
         yield replace(base, raw=raw, binding=binding, is_override=True, is_settled=is_settled)
+
+
+def _without_released_clusters(observed: Observation) -> Observation:
+    """Drop the former EtcdClusters for Events that no instance uses, once their records have been deleted."""
+    in_use = client_config.events_clusters_in_use(observed)
+    remaining = []
+    for former in observed.former_events:
+        has_record = former.record_config_map is not None and not former.record_config_map.is_terminating
+        if has_record or former.cluster_name in in_use:
+            remaining.append(former)
+    return replace(observed, former_events=tuple(remaining))
 
 
 class _UnreadableFileError(Exception):

@@ -72,8 +72,7 @@ def _proceed(*steps: Step) -> BindingPlan:
 
 
 def _record_switch(observed: Observation) -> tuple[Step, ...]:
-    steps, _ = served_data.update_records(observed, is_switching=True)
-    return steps
+    return served_data.update_records(observed, is_switching=True)
 
 
 def _settle_events(observed: Observation, desired: EtcdClientConfig) -> tuple[Step, ...]:
@@ -95,14 +94,14 @@ def _plan_manual(observed: Observation, desired: EtcdClientConfig) -> BindingPla
         if problem := rules.find_etcd_problem(observed, observed.probe_errors, None):
             return BindingPlan(problem=problem)
     steps = _record_switch(observed) or _settle_events(observed, desired)
-    return _proceed(*steps) if steps else BindingPlan()
+    return _proceed(*steps) if steps else BindingPlan(is_configured=True)
 
 
 def _plan_workload(observed: Observation, desired: EtcdClientConfig) -> BindingPlan | Missing:
     patch = client_config.workload_patch(observed, desired)
     if patch is None:
         steps = _record_switch(observed) or _settle_events(observed, desired)
-        return _proceed(*steps) if steps else BindingPlan()
+        return _proceed(*steps) if steps else BindingPlan(is_configured=True)
     was_applied = client_config.was_applied(observed, desired) or observed.drift.applied_digest == desired.digest
     # A patch of only the annotations takes over from an earlier binding, unless this process has already sent it.
     is_drift = was_applied and ("spec" in patch or observed.drift.applied_digest == desired.digest)
@@ -171,7 +170,7 @@ def _plan_nodes(observed: Observation, desired: EtcdClientConfig) -> BindingPlan
     if step is None:
         patch = kubeadm_config_patch(observed.kubeadm_config, desired, observed.identity)
         steps = patch_kubeadm_config(observed, patch) or _settle_events(observed, desired)
-        return _proceed(*steps) if steps else BindingPlan()
+        return _proceed(*steps) if steps else BindingPlan(is_configured=True)
     if not isinstance(step, DeleteAgentSecret) and (contender := observed.drift.contenders.get(step.node)):
         return BindingPlan(problem=rules.contention_problem(observed, contender))
     return _run_node_step(step, desired) if kubeadm.is_reservation_published(observed, desired) else _proceed()

@@ -23,6 +23,7 @@ from etcd_operator.controllers.binding.plan.kubeadm_config import kubeadm_config
 from etcd_operator.controllers.binding.plan.messages import cluster_name, waiting_reason
 from etcd_operator.controllers.binding.plan.steps import (
     AgentStep,
+    BindingPlan,
     DeleteAgent,
     DeleteAgentSecret,
     StartAgent,
@@ -41,7 +42,7 @@ from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import BINDING_FINALIZER
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Plan, Step
+from etcd_operator.core.steps import Step
 
 #: Delay before a failed agent is replaced once the EtcdCluster accepts writes. The node's API server serves stale data
 #: meanwhile.
@@ -61,7 +62,7 @@ _ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class MigrationPlan(Plan):
+class MigrationPlan(BindingPlan):
     """What to do for the migration's instructions, and what to report.
 
     Attributes:

@@ -4,7 +4,11 @@ from dataclasses import replace
 
 from etcd_operator.controllers.binding.plan.kubeadm import uses_cluster
 from etcd_operator.controllers.binding.plan.messages import cluster_name
-from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig, published_servers, uses_other_etcd
+from etcd_operator.controllers.binding.state.client_config import (
+    EtcdClientConfig,
+    events_clusters_in_use,
+    uses_other_etcd,
+)
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix
 from etcd_operator.core.apiserver.reasons import Reason
@@ -55,27 +59,22 @@ def has_other_data(observed: Observation) -> bool:
     return any(check_same_data(cluster, None) for cluster in observed.requested_clusters)
 
 
-def update_records(observed: Observation, *, is_switching: bool = False) -> tuple[tuple[Step, ...], Observation]:
-    """Return the steps that update the records of all EtcdClusters, and the observation after these steps.
+def update_records(observed: Observation, *, is_switching: bool = False) -> tuple[Step, ...]:
+    """Return the steps that update the records of all EtcdClusters.
 
     Args:
         is_switching: Whether all checks have passed, and the API server is about to get the desired arguments.
     """
-    record = _record_to_write(observed, is_switching=is_switching)
-    steps = _write_record(observed, record)
-    observed = replace(observed, data_record=record or observed.data_record)
-    remaining = {}
-    for events in observed.events_clusters:
-        is_requested = events is observed.events
-        if is_requested or events.cluster_name in _events_clusters_in_use(observed):
-            record = _record_to_write(events, is_switching=is_switching and is_requested)
-            steps += _write_record(observed, record)
-            remaining[events.cluster_name] = replace(events, data_record=record or events.data_record)
-        elif live := events.record_config_map:
+    steps = _write_record(observed, _record_to_write(observed, is_switching=is_switching))
+    if observed.events:
+        steps += _write_record(observed, _record_to_write(observed.events, is_switching=is_switching))
+    for former in observed.former_events:
+        if former.cluster_name in events_clusters_in_use(observed):
+            steps += _write_record(observed, _record_to_write(former, is_switching=False))
+        elif live := former.record_config_map:
             # The record would keep a recreated EtcdCluster from starting.
             steps += (Delete(kind="ConfigMap", name=live.name, namespace=live.namespace, uid=live.uid),)
-    requested = remaining.pop(observed.events.cluster_name) if observed.events else None
-    return steps, replace(observed, events=requested, former_events=tuple(remaining.values()))
+    return steps
 
 
 def settle_events(observed: Observation) -> tuple[Step, ...]:
@@ -88,7 +87,7 @@ def settle_events(observed: Observation) -> tuple[Step, ...]:
     )
     if record == observed.data_record:
         return ()
-    deletions, _ = update_records(replace(observed, data_record=record))
+    deletions = update_records(replace(observed, data_record=record))
     return (*deletions, *_write_record(observed, record))
 
 
@@ -102,25 +101,18 @@ def _record_to_write(observed: Observation, *, is_switching: bool) -> ServedData
         return None
     if observed.served_data is None and not is_switching and not _is_configured_for_cluster(observed):
         return None
-    events_clusters = _events_clusters_in_use(observed)
+    events_clusters = events_clusters_in_use(observed)
     if is_switching and observed.events:
         events_clusters |= {observed.events.cluster_name}
     current = ServedData(
         api_server=ApiServer.of(observed.raw),
         cluster_id=cluster.status.bootstrap.cluster_id,
         former_cluster_ids=former_cluster_ids(cluster.status.restore_history or ()),
-        stale_pods=_find_stale_pods(observed),
+        stale_pods=frozenset(pod.uid for pod in observed.pods if observed.is_stale_in_cluster(pod)),
         events_clusters=events_clusters,
         settled_events_cluster=observed.served_data.settled_events_cluster if observed.served_data else None,
     )
     return None if current == observed.data_record else current
-
-
-def _events_clusters_in_use(observed: Observation) -> frozenset[str]:
-    """Name the EtcdClusters in which an instance may store Events. The first kubeadm node changes before the record."""
-    if observed.served_data is not None:
-        return observed.served_data.events_clusters
-    return frozenset(events.cluster_name for events in observed.events_clusters if published_servers(events))
 
 
 def _write_record(observed: Observation, record: ServedData | None) -> tuple[Step, ...]:
@@ -138,16 +130,6 @@ def _mark_tenant(observed: Observation, record: ServedData | None) -> tuple[Step
     """Create the record's tenant marker if it needs one and has none."""
     marker = record.to_tenant_marker(observed.operator_namespace) if record else None
     return (Create(manifest=marker, may_exist=True),) if marker else ()
-
-
-def _find_stale_pods(observed: Observation) -> frozenset[str]:
-    """Return the UIDs of the workload's remaining pods that ran before the user accepted other data."""
-    served, cluster = observed.served_data, observed.cluster
-    if served is None or cluster is None or observed.workload is None:
-        return frozenset()
-    if not served.is_ancestor_of(cluster_lineage(cluster.status)):
-        return frozenset(pod.uid for pod in observed.pods)
-    return frozenset(pod.uid for pod in observed.pods if pod.uid in served.stale_pods)
 
 
 def restart_patch(observed: Observation) -> Manifest | None:

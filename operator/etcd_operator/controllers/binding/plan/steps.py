@@ -22,11 +22,17 @@ class BindingPlan(Plan):
     applied_digest: str = ""
     #: If the steps undo an external edit: the node, or "" for a workload, and who made the edit.
     correction: tuple[str, str] | None = None
+    #: Whether the API servers already have the desired configuration.
+    is_configured: bool = False
+    #: Whether the full status waits for the next reconcile, which follows at once and observes what the steps wrote.
+    defers_status: bool = False
+    #: Whether the steps create all tenant markers.
+    marks_tenants: bool = False
 
     @property
-    def is_configured(self) -> bool:
-        """Whether the API servers have the desired configuration, so that there is nothing to do or to wait for."""
-        return self.problem is None and self.requeue_after is None
+    def is_idle(self) -> bool:
+        """Whether the binding is steady or blocked, so that there is nothing to write or to wait for."""
+        return not self.steps and self.requeue_after is None
 
     @property
     def is_pending(self) -> bool:

@@ -174,6 +174,13 @@ def published_servers(observed: Observation) -> tuple[str, ...]:
     return arguments.split_servers(published_flags(observed.binding.status.arguments).get("etcd-servers", ""))
 
 
+def events_clusters_in_use(observed: Observation) -> frozenset[str]:
+    """Name the EtcdClusters in which an instance may store Events. The first kubeadm node changes before the record."""
+    if observed.served_data is not None:
+        return observed.served_data.events_clusters
+    return frozenset(events.cluster_name for events in observed.events_clusters if published_servers(events))
+
+
 def _host(url: str) -> str:
     try:
         return (urlsplit(url.strip()).hostname or "").rstrip(".")

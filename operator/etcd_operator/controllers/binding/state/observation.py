@@ -13,8 +13,9 @@ from etcd_operator.core.apiserver.overrides import (
     published_events_cluster,
     requested_events_cluster,
 )
-from etcd_operator.core.apiserver.served_data import ServedData
+from etcd_operator.core.apiserver.served_data import ServedData, is_other_data_accepted
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, Heartbeat
+from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.etcd.model import Comparison
 from etcd_operator.core.kube.names import Manifest, cluster_of_binding
 from etcd_operator.core.kube.views import KubeObject, Pod, Secret, Workload
@@ -243,13 +244,19 @@ class Observation:
     agent_image: str = ""
     operator_namespace: str = ""
     drift: RecentDrift = field(default_factory=RecentDrift)
+    #: The writes that were rejected since the last reconcile that reported a status, by `Step.action`.
+    rejections: Mapping[str, Problem] = field(default_factory=dict)
+    #: Whether this operator process has created the tenant markers.
+    is_tenant_marked: bool = False
+    #: Whether an agent or the API server of a migration has failed to respond for too long.
+    is_response_overdue: bool = False
     #: The error of each etcd endpoint, or "" if it responds. Read only when a plan asks for it.
     probe_errors: Mapping[str, str] | None = None
     #: The comparison of the current and the desired etcd. Read only when a plan asks for it.
     comparison: Comparison | None = None
     #: The EtcdCluster in `spec.overrides`.
     events: "Observation | None" = None
-    #: The previous one, while an instance may use it. There are several if the spec changed again during the rollout.
+    #: The previous one, while it is in use or has a record. There are several if the spec changed during the rollout.
     former_events: tuple["Observation", ...] = ()
     #: Whether this is the `events` or one of the `former_events` of another observation.
     is_override: bool = False
@@ -293,8 +300,18 @@ class Observation:
 
     def is_stale(self, pod: Pod) -> bool:
         """Return whether the pod ran before the user accepted other data, and so still caches the old objects."""
-        records = (cluster.data_record for cluster in self.requested_clusters)
-        return any(pod.metadata.get("uid") in record.stale_pods for record in records if record)
+        return any(cluster.is_stale_in_cluster(pod) for cluster in self.requested_clusters)
+
+    def is_stale_in_cluster(self, pod: Pod) -> bool:
+        """Like `is_stale`, but only for this observation's own EtcdCluster."""
+        served, cluster = self.served_data, self.cluster
+        if served is None or cluster is None or self.workload is None:
+            return False
+        if pod.metadata.get("uid") in served.stale_pods:
+            return True
+        # Until the record has followed the accepted data, it lists no pod.
+        is_accepted = cluster.status.bootstrap is not None and is_other_data_accepted(cluster)
+        return is_accepted and not served.is_ancestor_of(cluster_lineage(cluster.status))
 
     @property
     def container_name(self) -> str:
