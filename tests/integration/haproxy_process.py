@@ -43,7 +43,8 @@ def listen_on(member: MemberProcess, address: str, ports: Ports) -> None:
     """Add listeners on the member's own address to its configuration."""
     file = member.folder / "etcd.yaml"
     config = file.read_text()
-    for setting, port in zip(("client", "client-http", "metrics"), ports, strict=True):
+    http_setting = "client-http" if "listen-client-http-urls" in config else "client"
+    for setting, port in zip(("client", http_setting, "metrics"), ports, strict=True):
         config = re.sub(rf'(listen-{setting}-urls: "(https?)://[^"]+)', rf"\1,\2://{address}:{port}", config)
     file.write_text(config)
 
@@ -141,7 +142,7 @@ async def running_proxy(
 
     config = haproxy.haproxy_config(NAMES).replace("parse-resolv-conf", f"nameserver dns 127.0.0.1:{dns_port}")
     config = config.replace(f"port {METRICS_PORT}", f"port {member_ports.metrics}")
-    config = config.replace(f"port {HTTP_PORT} ", f"port {member_ports.http} ")
+    config = config.replace(f"port {CLIENT_PORT} ", f"port {member_ports.client} ")
     config = config.replace(f":{haproxy.LOGIN_PORT}", f":{proxy.login_port}")
     for standard, free in zip((CLIENT_PORT, HTTP_PORT, haproxy.STATS_PORT), proxy.ports, strict=True):
         config = re.sub(rf":{standard}\b", f":{free}", config)

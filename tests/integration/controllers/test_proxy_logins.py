@@ -40,6 +40,8 @@ LOGIN = {"name": "web", "password": "secret"}
 REFUSAL = re.compile(
     "permission denied|user name is empty|user (name )?not found|invalid auth token|authentication failed"
 )
+#: What a member logs by itself on a busy machine, or in its first seconds.
+LOAD_OR_STARTUP = re.compile("took too long|slow fdatasync|request stats|trace|heartbeat|version")
 #: A token for root without a signature.
 FORGED_TOKEN = "eyJhbGciOiJub25lIn0.eyJ1c2VybmFtZSI6InJvb3QiLCJyZXZpc2lvbiI6OTl9."
 
@@ -98,14 +100,19 @@ def transport() -> str:
 
 
 @pytest.fixture
-async def endpoint(tmp_path: Path, version: str, transport: str) -> AsyncIterator[Endpoint]:
+def http_on_client_port() -> bool:
+    return False
+
+
+@pytest.fixture
+async def endpoint(tmp_path: Path, version: str, transport: str, http_on_client_port: bool) -> AsyncIterator[Endpoint]:
     """An open endpoint. The user `web` may use /web/, which has one key."""
     ports = Ports(*free_ports(3))
     async with local_etcd(tmp_path, version) as etcd:
         (etcd.tls / "token").mkdir()
         (etcd.tls / "token" / TOKEN_KEY_FILE).write_bytes(generate_key())
         member = etcd.add("m0")
-        options = replace(FAST_ELECTION_OPTIONS, signs_tokens=True)
+        options = replace(FAST_ELECTION_OPTIONS, signs_tokens=True, http_on_client_port=http_on_client_port)
         member.write(etcd.tls, initial_cluster=etcd.urls(), state="new", options=options)
         listen_on(member, MEMBER, ports)
         await member.start()
@@ -145,11 +152,19 @@ async def test_one_port_serves_both_protocols_and_a_login_survives_a_restart(end
     assert "permission denied" in (await endpoint.etcdctl("--user=web:secret", "get", "/other"))[1]
     token = await endpoint.log_in()
     member = endpoint.etcd.members["m0"]
-    assert "rejected connection" not in member.log.read_text(), "the health checks fill the member's log"
     await member.stop(signal.SIGTERM)
     await member.start()
     await endpoint.log_in()
     assert ENCODED_VALUE in await endpoint.post("kv/range", {"key": ENCODED_KEY}, Authorization=token)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("http_on_client_port", [False, pytest.param(True, marks=pytest.mark.slow)])
+async def test_health_checks_leave_nothing_in_the_log_of_a_member(endpoint: Endpoint) -> None:
+    log = endpoint.etcd.members["m0"].log
+    earlier = len(log.read_text())
+    await asyncio.sleep(3)  # Each backend checks once a second.
+    assert [line for line in log.read_text()[earlier:].splitlines() if not LOAD_OR_STARTUP.search(line)] == []
 
 
 @pytest.mark.slow
@@ -221,6 +236,7 @@ async def test_anonymous_caller_can_do_what_the_security_policy_lists(endpoint: 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("http_on_client_port", [False, True])
 async def test_endpoint_is_closed_while_authentication_is_disabled(endpoint: Endpoint) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", endpoint.proxy.login_port)
     writer.write(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")

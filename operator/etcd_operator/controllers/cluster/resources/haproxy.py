@@ -8,6 +8,7 @@ There is no inactivity timeout. A watch can be silent for any time, and several 
 was closed. The kernel detects dead peers instead.
 """
 
+from etcd_operator.controllers.cluster.resources.auth_check import auth_check_rules
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, MAX_MEMBERS, METRICS_PORT, Names
 
 #: Serves /haproxy_stats, /metrics, /livez and /readyz.
@@ -31,7 +32,7 @@ LOGIN_PORT, LOGIN_TRANSPORT = 2383, "LOGIN_TRANSPORT"
 #: finds a private key by appending `.key` to the name of the certificate.
 LOGIN_FOLDER = "/etc/etcd-login"
 LOGIN_FILES = {"ca.crt": "ca.crt", "tls.crt": "tls.crt", "tls.key": "tls.crt.key"}
-#: A connection for a password login is accepted only this long after a member has refused an anonymous read.
+#: A connection for a password login is accepted only this long after a member has demanded a login.
 AUTH_CONFIRMATION_SECONDS = 5
 #: Anonymous callers must leave connections for the clients that have certificates.
 MAX_LOGIN_CONNECTIONS = MAX_FILE_DESCRIPTORS // 4
@@ -54,6 +55,12 @@ HALF_CLOSED_SECONDS = 30
 _CHECKS = "inter 1s fastinter 500ms downinter 500ms"
 #: The HTTP port is checked less often. It serves few requests, which can be retried, and no watches.
 _HTTP_CHECKS = "inter 5s fastinter 1s downinter 1s"
+_READINESS_CHECK = f"""\
+  option httpchk
+  http-check connect port {METRICS_PORT} linger
+  http-check send meth GET uri /readyz
+  http-check expect status 200
+"""
 
 
 def _bind(port: int, *extra_options: str) -> str:
@@ -160,18 +167,19 @@ def _password_login(names: Names) -> str:
     """Build the endpoint for password logins. Only the pod's environment enables it, together with its certificate.
 
     The proxy opens mutual TLS to a member with a certificate that identifies nobody, so etcd demands a token. Without
-    authentication, etcd would grant everything instead. Each health check therefore requires that the member refuses an
-    anonymous read. That check alone is not enough, because HAProxy uses a new server until its first check fails.
+    authentication, etcd would grant everything instead. Each health check therefore requires that the member demands a
+    login. That check alone is not enough, because HAProxy uses a new server until its first check fails.
     """
     certificate = f"crt {LOGIN_FOLDER}/tls.crt"
     verification = f"verify required ca-file {LOGIN_FOLDER}/ca.crt verifyhost {names.client_host()}"
     to_member = f"{_CHECKS} ssl {certificate} {verification}"
-    # Without an Accept header, etcd's gateway would act as the common name of the member's certificate.
-    anonymous_read = f"""\
-  http-check connect port {HTTP_PORT} ssl alpn http/1.1 linger
-  http-check send meth POST uri /v3/kv/range hdr Accept application/json body '{{"key":"AA==","serializable":true}}'
-  http-check expect string "user name is empty"
-  http-check set-var(proc.auth_confirmed_until) date({AUTH_CONFIRMATION_SECONDS})
+    checks = f"""\
+  option tcp-check
+  tcp-check connect port {METRICS_PORT} linger
+  tcp-check send "GET /readyz HTTP/1.0\\r\\n\\r\\n"
+  tcp-check expect rstring "^HTTP/1.0 200"
+{auth_check_rules(CLIENT_PORT)}\
+  tcp-check set-var(proc.auth_confirmed_until) date({AUTH_CONFIRMATION_SECONDS})
 """
     return f"""\
 .if defined({LOGIN_TRANSPORT})
@@ -191,13 +199,13 @@ frontend password-login
   use_backend login if {{ req.payload(0,3) -m str PRI }}
   default_backend login-http
 
-{_backend(names, "login", f"{to_member} alpn h2", anonymous_read)}
-{_backend(names, "login-http", to_member, anonymous_read)}
+{_backend(names, "login", f"{to_member} alpn h2", checks)}
+{_backend(names, "login-http", to_member, checks)}
 .endif
 """
 
 
-def _backend(names: Names, name: str, server_options: str, extra_checks: str = "") -> str:
+def _backend(names: Names, name: str, server_options: str, checks: str = _READINESS_CHECK) -> str:
     """Build the backend for one member port, with a server slot for every possible member.
 
     `tcp-ut` has no effect on a server whose address comes from DNS (observed with HAProxy 3.0). The health check closes
@@ -206,11 +214,7 @@ def _backend(names: Names, name: str, server_options: str, extra_checks: str = "
     return f"""\
 backend {name}
   balance roundrobin
-  option httpchk
-  http-check connect port {METRICS_PORT} linger
-  http-check send meth GET uri /readyz
-  http-check expect status 200
-{extra_checks}  default-server check port {METRICS_PORT} {server_options} fall 2 rise 1 \
+{checks}  default-server check port {METRICS_PORT} {server_options} fall 2 rise 1 \
 on-marked-down shutdown-sessions resolvers kubernetes init-addr none resolve-opts allow-dup-ip
   server-template member {MAX_MEMBERS} _{BACKENDS[name]}._tcp.{names.members_domain}
 """

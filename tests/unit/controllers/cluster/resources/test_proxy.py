@@ -43,7 +43,8 @@ def test_backends_have_seven_slots_with_readiness_checks() -> None:
     lines = config()
     assert "server-template member 7 _client._tcp.a-members.ns.svc.cluster.local" in lines
     assert "server-template member 7 _http._tcp.a-members.ns.svc.cluster.local" in lines
-    assert lines.count("http-check send meth GET uri /readyz") == 4
+    assert lines.count("http-check send meth GET uri /readyz") == 2
+    assert sum(line.startswith('tcp-check send "GET /readyz ') for line in lines) == 2
     assert sum("check port 2381" in line for line in lines) == 4
 
 
