@@ -90,5 +90,5 @@ def client_identity(kubectl: Kubectl, cluster: EtcdCluster, secret: str | None =
     data = Secret(kubectl.manifest("get", f"secret/{name}")).data
     # Only client Secrets contain `endpoints`. Requiring it prevents the export of a CA's or a server's private key.
     if missing := [key for key in ("ca.crt", "tls.crt", "tls.key", "endpoints") if not data.get(key)]:
-        raise CommandError(f"Secret {name} is not a client Secret. These keys are missing: {', '.join(missing)}.")
+        raise CommandError(f"Secret {name} has no client certificate. These keys are missing: {', '.join(missing)}.")
     return TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"])

@@ -134,6 +134,8 @@ def test_authentication_stays_enabled_while_a_proxy_serves_logins(world: World) 
     run(world, 60)
     assert applied(world).auth_enabled
     assert proxy in condition(world, "Ready")["message"]
+    assert world.cluster is not None
+    assert proxy in world.cluster["status"]["accessControl"]["users"][0]["message"]
     assert (endpoint(world), world.store.get("Service", "a-login")) == (None, None)
 
     world.kubernetes.admits = lambda _: True
@@ -206,6 +208,20 @@ def test_unusable_secret_creates_no_user_and_locks_nobody_out(world: World, valu
     assert (password_in_etcd(world), processes(world)) == (b"valid", running)
 
 
+def test_removing_a_client_that_never_had_a_user_restarts_nothing(world: World) -> None:
+    apply(world, OTHER, PROVIDED)
+    running = processes(world)
+    apply(world, OTHER)
+    assert processes(world) == running
+
+
+def test_client_without_a_password_does_not_own_a_user_that_appears_later(world: World) -> None:
+    apply(world, PROVIDED)
+    add_foreign_user(world, "web")
+    provide(world, b"valid")
+    assert (states(world), password_in_etcd(world)) == ({"web": "Refused"}, b"")
+
+
 def test_typo_in_the_reference_leaves_the_certificate_in_use(world: World) -> None:
     apply(world, CERTIFIED)
     secret = data(world)
@@ -214,12 +230,21 @@ def test_typo_in_the_reference_leaves_the_certificate_in_use(world: World) -> No
     assert allows(world, "web", "/web/a")
 
 
+def test_copy_loses_its_private_key_when_the_client_changes_to_a_password(world: World) -> None:
+    world.store.create({"kind": "Namespace", "metadata": {"name": "shop", "labels": {ACCEPTS_CLIENTS: "ns"}}})
+    apply(world, CERTIFIED | {"namespaces": ["shop"]})
+    apply(world, GENERATED | {"namespaces": ["shop"]})
+    assert data(world, "ns.a-client-web").keys() == {"username", "password", "ca.crt", "endpoints", "http-endpoints"}
+
+
 def test_password_stops_working_when_the_client_changes_to_a_certificate(world: World) -> None:
-    apply(world, GENERATED)
-    world.apply(with_logins(CERTIFIED))
+    world.store.create({"kind": "Namespace", "metadata": {"name": "shop", "labels": {ACCEPTS_CLIENTS: "ns"}}})
+    apply(world, GENERATED | {"namespaces": ["shop"]})
+    world.apply(with_logins(CERTIFIED | {"namespaces": ["shop"]}))
     crash_after_each_write(world, lambda: assert_closed_unless(world, lambda state: state.auth_enabled))
     assert not password_in_etcd(world)
     assert "password" not in data(world)
+    assert data(world, "ns.a-client-web") == data(world)
     assert allows(world, inspect(data(world)["tls.crt"]).common_name, "/web/a")
 
 

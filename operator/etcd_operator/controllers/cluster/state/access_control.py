@@ -316,13 +316,18 @@ def pending_auth_changes(state: ClusterState, store: AuthStore) -> list[AuthChan
     """Return the requests that make etcd match the spec, in the order in which they must be sent."""
     record = state.applied.access
     if state.applied.wants_access_control:
-        users = [user for user in requested_users(state) if _must_exist(state, store, user)]
+        users = wanted_users(state, store)
         permissions = {user.name: user.permissions for user in users}
         passwords = {user.name: user.password for user in users}
         return changes_to_enforce(store, permissions, owned_users(state, store), passwords)
     if record is None or record.was_enabled is not False:
         return []
     return changes_to_disable(store, owned_users(state, store))
+
+
+def wanted_users(state: ClusterState, store: AuthStore) -> list[User]:
+    """Return the requested users that etcd should have now."""
+    return [user for user in requested_users(state) if _must_exist(state, store, user)]
 
 
 def _must_exist(state: ClusterState, store: AuthStore, user: User) -> bool:

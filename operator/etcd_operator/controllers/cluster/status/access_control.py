@@ -9,6 +9,7 @@ from etcd_operator.controllers.cluster.state.access_control import (
 )
 from etcd_operator.controllers.cluster.state.applied.access import stored_identities
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.proxies import describe_outdated_login
 from etcd_operator.core.etcd.auth import Action
 from etcd_operator.core.problem import list_names, sentences
 
@@ -51,13 +52,18 @@ def _users_to_delete(state: ClusterState) -> set[str]:
 def _removed_user_status(state: ClusterState, name: str) -> UserStatus:
     """Describe a user that is no longer requested."""
     bindings = {identity.user: identity.binding for identity in stored_identities(state.observed)}
-    is_paused = state.observed.cluster.spec.paused
     return UserStatus(
         name=name,
         binding=bindings.get(name),
         state="Deleting" if state.observed.auth else "Unknown",
-        message="The user keeps its access while spec.paused is true." if is_paused else None,
+        message=_describe_delayed_deletion(state),
     )
+
+
+def _describe_delayed_deletion(state: ClusterState) -> str | None:
+    if state.observed.cluster.spec.paused:
+        return "The user keeps its access while spec.paused is true."
+    return None if state.applied.wants_access_control else describe_outdated_login(state)
 
 
 def _user_status(state: ClusterState, user: User) -> UserStatus:

@@ -4,7 +4,7 @@ These rules run after the rules for the members, so that a problem with a client
 EtcdCluster gets a finalizer before the first copy is created, and keeps the finalizer until the last copy is deleted.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.controllers.cluster.operations.common.steps import CopySecret, Delete, DeleteCopy, Plan, Step
@@ -25,6 +25,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import is_owned
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import CLIENT_COPIES_FINALIZER
 from etcd_operator.core.kube.secrets import with_secret_type
+from etcd_operator.core.kube.views import KubeObject, Secret
 from etcd_operator.core.steps import update_metadata
 
 CERTIFICATE_KEYS = ("ca.crt", "tls.crt", "tls.key", "endpoints", "http-endpoints")
@@ -84,7 +85,11 @@ def sync_secret_copies(state: ClusterState) -> Plan | None:
         if not set(keys) <= data.keys() or _must_skip_copy(state, target):
             continue
         copy = client_copy(applied, client, target[0], {key: data[key] for key in keys})
-        if live is None or not is_satisfied(copy, live.raw):
+        if live is not None and _has_other_credentials(live, keys):
+            # A copy is created without server-side apply, so a later apply would not remove these keys.
+            reason = f"Replacing Secret {target[1]} in namespace {target[0]}, which has previous credentials."
+            steps.append(DeleteCopy(target=target, uid=live.uid, reason=reason))
+        elif live is None or not is_satisfied(copy, live.raw):
             reason = f"Copying Secret {target[1]} to namespace {target[0]} for client {client}."
             copy = with_secret_type(copy, live.raw if live else None)
             steps.append(CopySecret(manifest=copy, uid=live.uid if live else "", reason=reason))
@@ -93,6 +98,12 @@ def sync_secret_copies(state: ClusterState) -> Plan | None:
             uid = observed.client_secrets.copies[target].uid
             steps.append(DeleteCopy(target=target, uid=uid, reason=reason))
     return Plan.if_any(steps)
+
+
+def _has_other_credentials(copy: KubeObject, keys: Collection[str]) -> bool:
+    """Whether the copy has a password although the client has a certificate now, or the reverse."""
+    data = Secret(copy.raw).data
+    return any(data.get(key) for key in ("password", "tls.key") if key not in keys)
 
 
 def _must_skip_copy(state: ClusterState, target: NamespacedName) -> bool:

@@ -66,8 +66,7 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         if has_outdated_login(state):
             return None  # Without authentication, that endpoint would grant everything.
         return _send(state, changes) if changes else _stop(state, store)
-    users = access_control.requested_users(state)
-    clients = {user.name for user in users if user.identity is None and not user.refusal}
+    clients = {user.name for user in access_control.wanted_users(state, store) if user.identity is None}
     # Someone may have deleted the user of a removed client by hand, which leaves its watches open too.
     ends_reads = any(change.ends_reads for change in changes) or not clients.issuperset(record.clients)
     token_key = token_key_digest(state) or record.token_key
