@@ -673,7 +673,8 @@ def resume(
 ) -> None:
     """Resume a hibernated or paused cluster.
 
-    The members start, and the operator makes changes again. The command waits until the cluster is ready.
+    The members start, and the operator makes changes again. The command waits until the cluster is ready
+    or needs a repair.
     """
     from kubectl_etcd.commands.maintenance import resume_cluster
 

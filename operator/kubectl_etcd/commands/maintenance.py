@@ -95,7 +95,7 @@ def resume_cluster(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
         spec["hibernation"] = {"enabled": False, "force": False}
     result = changes.patch(kubectl, cluster, {"spec": spec}, dry_run=options.dry_run)
     verb = "resumed" if spec else "unchanged (not paused or hibernated)"
-    changes.finish(kubectl, EtcdCluster, result, options, verb=verb, check=progress.until_ready)
+    changes.finish(kubectl, EtcdCluster, result, options, verb=verb, check=progress.resume_progress)
 
 
 def _new_request(annotation: str) -> Manifest:

@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -82,6 +83,8 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
             f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
             "cluster empty. To cancel an unfinished migration, remove its spec.confirm."
         )
+    if restore_name is None:
+        _check_no_later_prefix_restore(kubectl, restore)
     changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
     if restore.spec.rollback and restore.status.phase in FINISHED_RESTORE_PHASES and not options.dry_run:
         # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
@@ -91,3 +94,17 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
         changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds, outcome=outcome)
     result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)
+
+
+def _check_no_later_prefix_restore(kubectl: Kubectl, restore: EtcdRestore) -> None:
+    """Raise `CommandError` if the user probably wants to undo `restore --prefix`. A rollback would rewind all keys."""
+    cluster, restored_at = restore.spec.cluster_ref.name, restore.metadata.creation_timestamp
+    for other in objects.list_for(kubectl, EtcdKeyRestore, cluster):
+        created_at, snapshot = other.metadata.creation_timestamp, other.status.safety_snapshot
+        is_earlier = created_at and restored_at and created_at < restored_at
+        if snapshot and not is_earlier:
+            prefix = other.spec.keys.prefix
+            raise CommandError(
+                f"A later restore has replaced only the prefix {prefix}. To undo that, pass --prefix {prefix} --from "
+                f"{snapshot} instead of --rollback. To roll back all keys, add --name {restore.metadata.name}."
+            )

@@ -78,6 +78,13 @@ def hibernation_progress(cluster: EtcdCluster) -> Progress:
     return Progress(_describe(cluster), done=cluster.status.phase == "Hibernated")
 
 
+def resume_progress(cluster: EtcdCluster) -> Progress:
+    """Do not wait for a repair. A user often resumes a cluster in order to request one."""
+    if cluster.status.phase == "QuorumLost":
+        raise OperationError(f"The cluster was resumed, but does not accept writes. {_describe(cluster)}")
+    return Progress(_describe(cluster), done=True) if cluster.status.phase == "Degraded" else until_ready(cluster)
+
+
 def restart_progress(
     before: EtcdCluster, old_pods: Sequence[Pod], cluster: EtcdCluster, pods: Sequence[Pod]
 ) -> Progress:
@@ -146,6 +153,8 @@ def recovery_progress(lost_at: datetime, cluster: EtcdCluster) -> Progress:
         raise OperationError(f"The operator rejected the recovery: {rejection}")
     if loss is None:
         return Progress("The quorum has returned, so no recovery was necessary.", done=True)
+    if cluster.spec.recovery.force_from is None:
+        raise OperationError("Another client has reset spec.recovery. Check whether a GitOps tool manages the field.")
     return Progress(_describe(cluster))
 
 

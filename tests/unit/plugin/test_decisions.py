@@ -135,8 +135,21 @@ def test_rotation_with_an_issuer_waits_for_a_new_member_certificate() -> None:
 
 def test_recovery_of_an_earlier_loss_does_not_count() -> None:
     earlier = {"forceFrom": "a-2", "quorumLostAt": days(-1), "phase": "Completed"}
-    assert not progress.recovery_progress(NOW, cluster(recovery=earlier, **lost_quorum_status())).done
+    requested = cluster({"recovery": {"forceFrom": "a-2"}}, recovery=earlier, **lost_quorum_status())
+    assert not progress.recovery_progress(NOW, requested).done
     assert "no recovery was necessary" in progress.recovery_progress(NOW, cluster(recovery=earlier)).message
+
+
+def test_reverted_recovery_request_ends_the_wait() -> None:
+    with pytest.raises(progress.OperationError, match="GitOps"):
+        progress.recovery_progress(NOW, cluster(**lost_quorum_status()))
+
+
+def test_resume_does_not_wait_for_a_repair() -> None:
+    assert not progress.resume_progress(cluster(phase="Resuming")).done
+    assert progress.resume_progress(cluster(phase="Degraded")).done
+    with pytest.raises(progress.OperationError, match="was resumed"):
+        progress.resume_progress(cluster(phase="QuorumLost"))
 
 
 def test_new_quorum_loss_ends_the_wait_only_if_the_recovery_never_ran() -> None:

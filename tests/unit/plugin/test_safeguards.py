@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import EtcdRestore
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import members, objects
@@ -61,13 +62,34 @@ def test_expired_rollback_is_removed_before_it_is_requested_again(monkeypatch: p
     expired = EtcdRestore.model_validate(restores.manifest(rollback=True, status={"phase": "Completed"}))
     actions: list[object] = []
     monkeypatch.setattr(objects, "get", lambda *_: restores.cluster(state="Completed"))
-    monkeypatch.setattr(objects, "list_for", lambda *_: [expired])
+    monkeypatch.setattr(objects, "list_for", lambda _, kind, __: [expired] if kind is EtcdRestore else [])
     monkeypatch.setattr(changes, "confirm", lambda *_: None)
     monkeypatch.setattr(changes, "patch", lambda _, __, change, **___: actions.append(change["spec"]))
     monkeypatch.setattr(changes, "wait", lambda *_, **__: actions.append("wait"))
     monkeypatch.setattr(changes, "finish", lambda *_, **__: None)
     roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None)
     assert actions == [{"rollback": False}, "wait", {"rollback": True}]
+
+
+@pytest.mark.parametrize(
+    ("prefix_restored_at", "is_named", "is_refused"),
+    [("2026-01-03", False, True), ("2026-01-01", False, False), ("2026-01-03", True, False)],
+)
+def test_rollback_after_a_later_restore_of_one_prefix_needs_a_name(
+    monkeypatch: pytest.MonkeyPatch, prefix_restored_at: str, is_named: bool, is_refused: bool
+) -> None:
+    manifest = restores.manifest(status={"phase": "Completed"})
+    manifest["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
+    restore = EtcdRestore.model_validate(manifest)
+    spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "b"}}, "keys": {"prefix": "/t"}}
+    metadata = {"name": "tenant", "creationTimestamp": f"{prefix_restored_at}T00:00:00Z"}
+    key_restore = EtcdKeyRestore.model_validate({"metadata": metadata, "spec": spec, "status": {"safetySnapshot": "s"}})
+    monkeypatch.setattr(objects, "get", lambda *_: restores.cluster(state="Completed"))
+    monkeypatch.setattr(objects, "list_for", lambda _, kind, __: [restore if kind is EtcdRestore else key_restore])
+    for function in ("confirm", "patch", "finish"):
+        monkeypatch.setattr(changes, function, lambda *_, **__: None)
+    with pytest.raises(CommandError, match="--prefix /t --from s") if is_refused else nullcontext():
+        roll_back(KUBECTL, "a", INTERACTIVE, restore_name=restore.metadata.name if is_named else None)
 
 
 @pytest.mark.parametrize(
