@@ -56,8 +56,9 @@ def test_stray_writes_are_recorded_before_the_switch_back(world: HostedWorld) ->
     assert [write.split()[1] for write in world.kube.writes] == ["ConfigMap", "Deployment", "b"]
 
 
-def test_rejected_record_of_stray_writes_does_not_hold_up_the_switch_back(world: HostedWorld) -> None:
-    fail_patches(world.kube, ConfigMap=DENIED)
+@pytest.mark.parametrize("error", [DENIED, Unavailable(status=500, reason="InternalError", message="no webhook")])
+def test_rejected_record_of_stray_writes_does_not_hold_up_the_switch_back(world: HostedWorld, error: KubeError) -> None:
+    fail_patches(world.kube, ConfigMap=error)
     world.container["args"].append("--v=3")
     world.run(4, seconds=100)
     assert world.state == ("Degraded", "RequestRejected")
