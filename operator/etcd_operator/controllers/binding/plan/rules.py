@@ -360,7 +360,7 @@ def _check_cluster_hibernated(observed: Observation, desired: EtcdClientConfig |
     return Problem(
         reason=Reason.CLUSTER_HIBERNATED,
         message=f"{cluster_name(observed)} is hibernated. The API server cannot use it, and is not changed until the"
-        " cluster has resumed. To resume the cluster, set its spec.hibernation.enabled to false.",
+        " cluster has resumed. To resume the cluster, remove its spec.hibernation.",
         transient=True,
     )
 

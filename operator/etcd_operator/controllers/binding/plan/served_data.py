@@ -37,7 +37,7 @@ def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> 
         )
         advice = describe_consent(cluster)
         if cluster.status.is_down_for_hibernation:  # Giving up the data would not end this wait.
-            advice = "The cluster is hibernated. To resume it, set its spec.hibernation.enabled to false."
+            advice = "The cluster is hibernated. To resume it, remove its spec.hibernation."
         degraded = find_condition(cluster.status.conditions, "Degraded")
         return Problem(
             reason=Reason.CLUSTER_NOT_READY,

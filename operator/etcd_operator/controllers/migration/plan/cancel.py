@@ -317,7 +317,7 @@ def _find_pause_or_hibernation(observed: Observation) -> Problem | None:
     if cluster and cluster.spec.paused:
         return _not_reset(observed, "It is paused", action="Set its spec.paused to false.")
     if cluster and cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation:
-        return _not_reset(observed, "It is hibernated", action="Set its spec.hibernation.enabled to false.")
+        return _not_reset(observed, "It is hibernated", action="Remove its spec.hibernation.")
     return None
 
 

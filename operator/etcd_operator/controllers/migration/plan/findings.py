@@ -105,7 +105,7 @@ def _describe_unsuitable_spec(cluster: EtcdCluster) -> str:
     if cluster.spec.paused:
         return "is paused. Set its spec.paused to false."
     if cluster.spec.hibernation.enabled:
-        return "is set to hibernate. Set its spec.hibernation.enabled to false."
+        return "is set to hibernate. Remove its spec.hibernation."
     return ""
 
 

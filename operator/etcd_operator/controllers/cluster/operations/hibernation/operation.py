@@ -48,8 +48,8 @@ def _report_shutdown(state: ClusterState) -> Report:
         return Report(ReportKind.OUTAGE, Reason.HIBERNATING, message, transient=True)
     data = "The volumes keep the data." if state.applied.bootstrapped else "It has not been bootstrapped yet."
     spec = state.observed.cluster.spec
-    fields = "spec.hibernation.enabled and spec.paused" if spec.paused else "spec.hibernation.enabled"
-    advice = f"To resume, set {fields} to false."
+    fields = "spec.hibernation and spec.paused" if spec.paused else "spec.hibernation"
+    advice = f"To resume, remove {fields}."
     return Report(ReportKind.OUTAGE, Reason.HIBERNATED, f"The cluster is hibernated. {data} {advice}")
 
 

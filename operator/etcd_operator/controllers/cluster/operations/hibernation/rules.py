@@ -127,7 +127,7 @@ def _pending(*messages: str) -> Problem:
 def _describe_data_risk(state: ClusterState) -> str | None:
     """Describe why the members would lose data, or might not start again, if their pods were deleted."""
     if state.applied.in_memory:
-        return "Its data is in memory and would be lost. Set spec.hibernation.enabled to false."
+        return "Its data is in memory and would be lost. Remove spec.hibernation."
     if state.preflight_problem is not None:
         return f"First resolve the {state.preflight_problem.reason} problem, which the Degraded condition describes."
     for member in state.membership.members:
