@@ -19,6 +19,7 @@ NamespaceName = Annotated[str, Field(min_length=1, max_length=63, pattern=_DNS_L
 
 
 #: By minor version, the first release without known ways to bypass permissions. Source: etcd's changelogs.
+#: The proxy's check for password logins also relies on these releases, because older ones let anyone call MoveLeader.
 MIN_ACCESS_CONTROL_VERSIONS = {(3, 5): "3.5.33", (3, 6): "3.6.14", (3, 7): "3.7.1"}
 
 _BY_PREFIX: dict[str, Any] = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["prefix"]}

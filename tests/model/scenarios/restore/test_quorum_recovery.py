@@ -1,12 +1,14 @@
 """Quorum recovery starts only on request, and completes despite crashes."""
 
+import copy
 from collections.abc import Callable
 
 import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
-from model.scenarios.builders import TLS_OFF, run_until
+from model.scenarios.builders import TLS_OFF, run, run_until
 from model.scenarios.cluster.test_healing import node_of
 from model.simulator.etcd import Data
 from model.simulator.operator import Fault
@@ -358,3 +360,31 @@ def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, ro
     world.settle()
     assert_all_members_have(world, writes)
     world.close()
+
+
+def stopping_recovery() -> World:
+    world = cluster_without_quorum(lose_nodes)
+    request_recovery(world)
+    world.reconcile({2: "crash before"})
+    assert world.recovery() == "Stopping"
+    return world
+
+
+def test_withdrawal_cancels_the_recovery_although_the_status_is_rejected() -> None:
+    world = stopping_recovery()
+    world.operator.kube.denied["apply status"] = Forbidden(status=403, reason="Forbidden", message="denied")
+    world.apply(spec())
+    run(world, 20)
+    assert (world.recovery(), world.forced_members) == ("", [])
+
+
+def test_recreated_object_does_not_continue_with_the_consent_of_the_earlier_one() -> None:
+    world = stopping_recovery()
+    exported = copy.deepcopy(world.cluster)
+    assert exported is not None
+    world.delete("EtcdCluster", "a", propagation="Orphan")
+    world.tick(86400)
+    world.store.create(exported)
+    world.operator.restart()
+    run(world, 20)
+    assert (world.recovery(), world.forced_members) == ("", [])

@@ -284,6 +284,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             accepted_mutations=memory.accepted_mutations,
             # The rules themselves decide what follows from these, such as replacing a volume that cannot expand.
             handled_rejections=memory.failed_writes.rejections(self._clock.monotonic(), handled=True),
+            is_status_rejected=STATUS_WRITE in memory.failed_writes.rejections(self._clock.monotonic()),
         )
         self._set_dependencies(memory, *dependency_keys(inventory, observed))
         state = derive_state(observed)

@@ -363,6 +363,8 @@ class Observation:
     is_backup_running: bool = False
     #: The rejected writes whose rule decides what follows. They block no other rule.
     handled_rejections: Rejections = field(default_factory=dict)
+    #: Whether the API server rejects the writes of the status.
+    is_status_rejected: bool = False
     #: The API server's dry-run rejections of the pod template, by template hash. See `observe.template_check`.
     template_rejections: Mapping[str, str] = field(default_factory=dict)
     #: Since when any member that should run has had no pod.

@@ -94,10 +94,11 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         return None
     if requested_source(state) is None:
         metadata = state.observed.cluster.metadata
+        command = f"kubectl etcd recover {metadata.name} -n {metadata.namespace} --member {source}"
         return (
             f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. The ID "
-            "changes with each loss, and when a request expires or is withdrawn. If this loss is permanent, run "
-            f"'kubectl etcd recover {metadata.name} -n {metadata.namespace}', or set {CONFIRM_FIELD} to {loss.id}."
+            "changes with each loss, and when a request expires or is withdrawn. A request can expire at once if the "
+            f"operator was restarting. If this loss is permanent, run '{command}', or set {CONFIRM_FIELD} to {loss.id}."
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."
@@ -203,6 +204,9 @@ def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
     if is_recovery_canceled(state):
         return _cancel(state, recovery, "the quorum has returned")
     if is_recovery_withdrawn(state, recovery):
+        if state.observed.is_status_rejected:
+            # Waiting for a new ID would keep the members stopped, and the request valid without a time limit.
+            return _remove_record(state, "its request was withdrawn")
         return _cancel(state, recovery, "its request was withdrawn")
     if steps := correct_stateful_set(state, f"Stopping all members to recover quorum from {recovery.member}."):
         return Plan(steps=steps)
@@ -231,6 +235,10 @@ def _cancel(state: ClusterState, recovery: Recovery, cause: str) -> Plan:
     loss = state.observed.cluster.status.quorum_lost
     if loss is not None and loss.id == recovery.confirmed_id:
         return Plan(waiting=f"Canceling the recovery, because {cause}.")  # Every reconcile updates the status.
+    return _remove_record(state, cause)
+
+
+def _remove_record(state: ClusterState, cause: str) -> Plan:
     return record_applied_state(replace(state.applied, recovery=None), f"The recovery is canceled because {cause}.")
 
 

@@ -162,7 +162,8 @@ def is_recovery_withdrawn(state: ClusterState, recovery: Recovery) -> bool:
         return False
     cluster = state.observed.cluster
     has_new_id = cluster.status.quorum_lost is not None and cluster.status.quorum_lost.id != recovery.confirmed_id
-    return has_new_id or not cluster.spec.recovery.confirms(recovery.confirmed_id)
+    is_from_earlier_object = not is_issued_for(cluster.metadata, recovery.confirmed_id)
+    return has_new_id or is_from_earlier_object or not cluster.spec.recovery.confirms(recovery.confirmed_id)
 
 
 def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:

@@ -195,7 +195,7 @@ def test_request_without_the_id_is_rejected_and_keeps_the_id(confirm: str | None
     assert plan_for(observed).rule not in RECOVERY_RULES
     reason, message = condition(observed, "Progressing")
     assert reason == "RecoveryRejected"
-    assert message.endswith(f"run 'kubectl etcd recover a -n ns', or set spec.recovery.confirm to {LOSS_ID}.")
+    assert message.endswith(f"recover a -n ns --member a-2', or set spec.recovery.confirm to {LOSS_ID}.")
     assert (reported_loss(observed).id, reported_loss(observed).expires_at) == (LOSS_ID, None)
 
 
