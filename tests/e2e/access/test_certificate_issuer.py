@@ -71,7 +71,7 @@ def test_cluster_is_created_heals_and_follows_a_new_root(etcd: Etcd, cert_manage
     etcd.cluster.kubectl("-n", etcd.namespace, "delete", *cert_manager.requests())
     wait_issued_by(etcd, ca.root.cert_pem, "peer", "server", "client", "client-app")
     etcd.put("kept", "yes")
-    assert inspect(etcd.secret("client-app")["tls.crt"]).common_name == ""
+    assert inspect(etcd.secret("client-app")["tls.crt"]).common_name == "app"
     assert is_accepted_as_peer(etcd, "peer")
     assert not is_accepted_as_peer(etcd, "client")
 
