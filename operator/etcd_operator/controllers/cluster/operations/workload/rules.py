@@ -228,6 +228,10 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
     steps = []
     for member in state.membership.members:
         marker = state.applied.bootstrap_guard_marker(member.name)
+        if member.role == "Learner" and member.cannot_start and member.has_problem(Reason.DATA_MISSING):
+            # A first attempt to join often ends with this error, and the pod's status can still show it after the next
+            # attempt has succeeded. The annotation would turn it into proof of data loss, for each new learner again.
+            continue
         if member.active_pod and marker and not has_bootstrap_guard(state, member):
             steps.append(Annotate.of(member.active_pod, reason, annotations={n.BOOTSTRAP_GUARD: marker}))
     return Plan.if_any(steps)

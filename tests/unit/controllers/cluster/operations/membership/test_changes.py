@@ -216,6 +216,14 @@ def test_started_learner_gets_its_bootstrap_guard_first() -> None:
     assert plan.rule == "refresh_mounted_files"
 
 
+def test_exit_from_before_a_learner_joined_does_not_prove_data_loss() -> None:
+    """etcd restarts and joins before the kubelet reports that the container runs again."""
+    observed = with_pod(with_running_learners(), "a-3", state=terminated(GUARD_ERROR), ready=False)
+    observed = with_answer(annotated(observed, "pods", "a-3", bootstrap_guard=""), "a-3", None)
+    assert plan_for(observed).rule not in ("refresh_mounted_files", "replace_member_without_data")
+    assert plan_for(with_pod(observed, "a-3", ready=False)).rule == "refresh_mounted_files"
+
+
 def test_lagging_learner_is_not_promoted() -> None:
     observed = with_running_learners(applied=100)
     for name in NAMES.members(3):
