@@ -134,11 +134,25 @@ def test_user_who_may_not_create_pods_restores_without_a_preview(plugin: Plugin,
     assert (source, "There is no preview" in text) == (SCHEDULE, True)
 
 
-@pytest.mark.usefixtures("recording")
-def test_later_backup_in_another_store_is_not_ignored(plugin: Plugin, kubectl: Kubectl) -> None:
+@pytest.fixture
+def later_backup(plugin: Plugin, kubectl: Kubectl, recording: None) -> None:
+    """EtcdBackup `later` is in another store than schedule `s`, and has later data."""
     plugin.run("backup", "a", "--claim=elsewhere", "--name=later", "--no-wait")
     status = {"phase": "Completed", "clusterID": "e1", "revision": 2000, "keys": 100}
     set_status(kubectl, "etcdbackup/later", status | {"startedAt": timestamp(datetime.now(UTC) + timedelta(minutes=1))})
+
+
+@pytest.mark.usefixtures("later_backup")
+def test_restore_of_a_prefix_names_a_later_backup_and_keeps_the_prefix(plugin: Plugin, kubectl: Kubectl) -> None:
+    refusal = plugin.try_run("restore", "a", "--latest", "--prefix=/tenant a", "--yes", "--timeout=1s")
+    commands = [shlex.split(line) for line in re.findall("`kubectl etcd (.*?)`", refusal.stderr)]
+    assert [command[-1] for command in commands] == ["later", "--latest"]
+    assert all(command[command.index("--prefix") + 1] == "/tenant a" for command in commands)
+    assert kubectl.ok("get", "etcdkeyrestores", "-oname") == ""
+
+
+@pytest.mark.usefixtures("later_backup")
+def test_later_backup_in_another_store_is_not_ignored(plugin: Plugin) -> None:
     refusal = plugin.try_run("restore", "a", "--latest", "--yes")
     assert (refusal.returncode, "--from later`" in refusal.stderr) == (1, True)
     source, text = restore(plugin, "--schedule=s", "--latest")

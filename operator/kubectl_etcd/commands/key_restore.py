@@ -38,9 +38,10 @@ def restore_keys(
 ) -> None:
     """Preview the restore of `keys`, which is the value of spec.keys, and run it if the user agrees."""
     cluster = changes.get_active_cluster(kubectl, name)
+    replaced_prefix = keys["prefix"] if mode == "Replace" else None
     # The EtcdKeyRestore has a preview of its own, which shows the point.
-    spec = choose_source(kubectl, cluster, data, preview=False).spec
-    spec |= {"keys": keys, "mode": mode, **expiry_fields(expires_after)}
+    choice = choose_source(kubectl, cluster, data, preview=False, replaced_prefix=replaced_prefix)
+    spec = choice.spec | {"keys": keys, "mode": mode, **expiry_fields(expires_after)}
     created = changes.create(kubectl, request_manifest("EtcdKeyRestore", restore_name, name, spec), dry_run=False)
     with ExitStack() as cleanup:
         cleanup.callback(delete_temporary, kubectl, "EtcdKeyRestore", created["metadata"]["name"])
@@ -59,7 +60,7 @@ def restore_keys(
             (terminal.note if options.output else print)(f"\n{view}\n")
         if preview is None or restore.status.phase == "Failed":
             raise CommandError(restore.status.message)
-        changes.confirm(kubectl, cluster, key_restore_consequences(restore), options)
+        changes.confirm(kubectl, cluster, [*key_restore_consequences(restore), *choice.notes], options)
         if options.dry_run:
             if options.output:
                 print(terminal.serialize(manifest, options.output))

@@ -50,8 +50,18 @@ class Choice:
         return {"from": as_json(self.source)} | ({"decryption": self.decryption} if self.decryption else {})
 
 
-def choose_source(kubectl: Kubectl, cluster: EtcdCluster, flags: DataOptions, *, preview: bool) -> Choice:
-    """Resolve the flags. With `preview`, a temporary pod reads the store. Raises `CommandError`."""
+def choose_source(
+    kubectl: Kubectl, cluster: EtcdCluster, flags: DataOptions, *, preview: bool, replaced_prefix: str | None = None
+) -> Choice:
+    """Resolve the flags.
+
+    Args:
+        preview: Whether a temporary pod reads the store.
+        replaced_prefix: The value of `restore --prefix`.
+
+    Raises:
+        CommandError: The flags select no data, or the restore would discard data that another store has.
+    """
     name, target = cluster.metadata.name, Target(time=flags.time, revision=flags.revision)
     place = read_place(kubectl, flags.schedule, flags.store)
     inventory, is_default_place = read_inventory(kubectl), place is None
@@ -65,11 +75,12 @@ def choose_source(kubectl: Kubectl, cluster: EtcdCluster, flags: DataOptions, *,
         raise CommandError(f"--from takes a backup, but {flags.backup} is a schedule. Use --schedule {flags.backup}.")
     place = place or default_place(inventory, name, flags.backup)
     source = place.source(flags.backup, target)
-    command = restore_command(kubectl.scope(inventory.namespace), name, flags.identity_secret)
+    command = restore_command(kubectl.scope(inventory.namespace), name, flags.identity_secret, replaced_prefix)
     query = replace(inventory.query(place, name, command), name=flags.backup or "", target=target)
+    compares_stores = source.is_latest and (preview or replaced_prefix is not None)
 
     def describe_other_stores(point: Point | None) -> list[str]:
-        if not (preview and source.is_latest):
+        if not compares_stores:
             return []
         return describe_later_data(inventory, place, query.cluster, point, command, datetime.now(UTC))
 
@@ -82,7 +93,7 @@ def choose_source(kubectl: Kubectl, cluster: EtcdCluster, flags: DataOptions, *,
         own = f"To ignore it, run `{query.command} --latest`." if place.flags else "To ignore it, pass --from."
         raise CommandError(sentences("Another store has later data of the cluster.", *later, own))
     notes += [f"Warning: Another store has later data. {text}" for text in later]
-    if preview and source.is_latest and not later:
+    if compares_stores and not later:
         notes += describe_unread_stores(inventory, place, query.cluster, kubectl.scope(inventory.namespace))
     if point is None and query.cluster.key != f"{inventory.namespace}/{name}":
         notes.append(f"Warning: The schedule is that of another EtcdCluster, {query.cluster.key}.")

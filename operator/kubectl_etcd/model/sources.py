@@ -99,10 +99,11 @@ class Inventory:
         )
 
 
-def restore_command(scope: str, cluster: str, identity_secret: str | None = None) -> str:
-    """Return the start of the commands that messages suggest."""
+def restore_command(scope: str, cluster: str, identity_secret: str | None = None, prefix: str | None = None) -> str:
+    """Return the start of the commands that messages suggest. Without its `prefix`, a command would rewind all keys."""
+    keys = f" --prefix {shlex.quote(prefix)}" if prefix else ""
     identity = f" --identity-secret {identity_secret}" if identity_secret else ""
-    return f"kubectl etcd restore {scope} {cluster}{identity}"
+    return f"kubectl etcd restore {scope} {cluster}{keys}{identity}"
 
 
 def waits_for_other_data(cluster: EtcdCluster) -> bool:
