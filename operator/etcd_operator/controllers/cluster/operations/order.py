@@ -368,7 +368,7 @@ def decide(state: ClusterState, rejections: Rejections) -> Decision:
     A write that the API server or etcd rejected is left out of the plan until its retry is due. If that leaves a rule
     without steps, or if the rule's dry run was rejected, the rule is skipped together with the rules that depend on it.
     """
-    blocked = _skipped_rules(state, is_status_rejected=STATUS_WRITE in rejections)
+    blocked = _skipped_rules(state)
     postponed = {write for write, rejection in rejections.items() if not rejection.retry_due}
     needed = {STATUS_WRITE}
     for index, rule in enumerate(RULES):
@@ -393,10 +393,10 @@ def decide(state: ClusterState, rejections: Rejections) -> Decision:
     return Decision(Plan(rule="steady_state"), frozenset(rejections.keys() - needed))
 
 
-def _skipped_rules(state: ClusterState, *, is_status_rejected: bool) -> set[Rule]:
+def _skipped_rules(state: ClusterState) -> set[Rule]:
     """Return the rules that must not run in this state of the cluster."""
     skipped: set[Rule] = set()
-    if is_status_rejected:
+    if state.observed.is_status_rejected:
         # A restore stops all members, and starts them only after the status records the new cluster ID.
         skipped.update(rule for rule in RULES if rule.run in (staging.stage_restore, staging.wait_for_restore))
     if state.is_blocked(Scope.DATA_OPERATIONS):

@@ -9,7 +9,6 @@ from etcd_operator.controllers.cluster.operations.bootstrap.rules import (
     restart_bootstrap_after_change,
     restart_stuck_bootstrap,
 )
-from etcd_operator.controllers.cluster.operations.common.rejections import STATUS_WRITE
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete
 from etcd_operator.controllers.cluster.operations.deletion.rules import (
     create_orphan_marker,
@@ -120,10 +119,9 @@ def test_restore_is_skipped(change: Change) -> None:
 
 
 def test_restore_is_skipped_while_its_result_cannot_be_stored() -> None:
-    state = state_with(given.edit(with_restore_request))
-    rejection = Rejection(problem=Problem(reason="Forbidden", message="No."), retry_due=False)
-    assert plan(state).rule == "stage_restore"
-    assert not decide(state, {STATUS_WRITE: rejection}).plan.steps
+    request = given.edit(with_restore_request)
+    assert plan(state_with(request)).rule == "stage_restore"
+    assert not plan(state_with(request + given.observed(is_status_rejected=True))).steps
 
 
 def test_severe_preflight_problem_stops_all_rules() -> None:
