@@ -4,14 +4,20 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import Unavailable
+from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.resources import CONFIGMAPS, PODS, SECRETS
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
-from etcd_operator.controllers.binding.plan.steps import DeleteAgent, DeleteAgentSecret, PatchKubeadmConfig, StartAgent
+from etcd_operator.controllers.binding.plan.steps import (
+    DeleteAgent,
+    DeleteAgentSecret,
+    PatchKubeadmConfig,
+    PatchRecordFirst,
+    StartAgent,
+)
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM, agent_name, agent_pod, agent_secret
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.helper.pod import with_pull_secrets
-from etcd_operator.core.steps import MergePatch, Step
+from etcd_operator.core.steps import Step
 from etcd_operator.runtime.executor import Executor, Failure
 
 
@@ -27,11 +33,11 @@ class BindingExecutor(Executor):
         return self.control_planes.client(self.observed.binding)
 
     async def attempt(self, step: Step, rule: str = "") -> Failure | None:
-        """Treat a temporary failure to patch a record as a rejection, so that it does not hold up the other writes."""
         failure = await super().attempt(step, rule)
-        is_record = isinstance(step, MergePatch) and step.kind == "ConfigMap"
-        if failure is None or not (is_record and isinstance(failure.error, Unavailable)):
+        if failure is None or failure.rejection or not isinstance(step, PatchRecordFirst):
             return failure
+        if isinstance(failure.error, Conflict | NotFound):
+            return failure  # The record has changed, and the next plan can write it.
         return replace(failure, rejection=self.describe(step.action(), failure.error))
 
     async def send(self, step: Step) -> None:

@@ -25,6 +25,7 @@ from unit.controllers.binding.test_stray_writes import acknowledge, sync_git
 __all__ = ["kube", "reconcile"]
 
 DENIED = Forbidden(status=403, reason="Forbidden", message="denied by a policy")
+UNAVAILABLE = Unavailable(status=500, reason="InternalError", message="no webhook")
 
 
 @pytest.fixture
@@ -56,12 +57,24 @@ def test_stray_writes_are_recorded_before_the_switch_back(world: HostedWorld) ->
     assert [write.split()[1] for write in world.kube.writes] == ["ConfigMap", "Deployment", "b"]
 
 
-@pytest.mark.parametrize("error", [DENIED, Unavailable(status=500, reason="InternalError", message="no webhook")])
-def test_rejected_record_of_stray_writes_does_not_hold_up_the_switch_back(world: HostedWorld, error: KubeError) -> None:
-    fail_patches(world.kube, ConfigMap=error)
+def test_rejected_record_is_reported(world: HostedWorld) -> None:
+    fail_patches(world.kube, ConfigMap=DENIED)
     world.container["args"].append("--v=3")
     world.run(4, seconds=100)
     assert world.state == ("Degraded", "RequestRejected")
+
+
+def test_temporary_failure_of_the_record_is_retried_without_a_report(world: HostedWorld) -> None:
+    fail_patches(world.kube, ConfigMap=UNAVAILABLE)
+    world.container["args"].append("--v=3")
+    with pytest.raises(Unavailable):
+        world.run(1)
+    assert world.state == ("Bound", "Bound")
+
+
+@pytest.mark.parametrize("error", [DENIED, UNAVAILABLE, KubeError(status=413, reason="TooLarge", message="no")])
+def test_failed_record_of_stray_writes_does_not_hold_up_the_switch_back(world: HostedWorld, error: KubeError) -> None:
+    fail_patches(world.kube, ConfigMap=error)
     sync_git(world)
     world.run(2)
     assert world.is_configured

@@ -2,7 +2,8 @@
 
 A plan has up to two parts: the record of stray writes, and then either the next change or, while a problem prevents
 changes, the renewal of the certificate. A rejected write stops the plan. The next reconcile follows at once, leaves out
-the part with that write, and reports it as a problem. One rejected write therefore does not hold up the other parts.
+the part with that write, and reports it as a problem. The other part continues. New arguments wait, because
+the status does not publish them during a problem.
 """
 
 from collections.abc import Iterable
@@ -10,12 +11,12 @@ from dataclasses import replace
 
 from etcd_operator.controllers.binding.plan import migration, renewal, rules, served_data, stray_writes
 from etcd_operator.controllers.binding.plan.configuration import Missing, plan_configuration, plan_restart
-from etcd_operator.controllers.binding.plan.steps import BindingPlan, patch_object
+from etcd_operator.controllers.binding.plan.steps import BindingPlan, PatchRecordFirst, patch_object
 from etcd_operator.controllers.binding.state.client_config import EtcdClientConfig
 from etcd_operator.controllers.binding.state.observation import Observation
 from etcd_operator.core.kube.names import BINDING_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Step, update_metadata
+from etcd_operator.core.steps import MergePatch, Step, update_metadata
 
 RENEWAL_POLL_SECONDS = 1.0
 
@@ -86,7 +87,8 @@ def _with_stray_record(observed: Observation, plan: BindingPlan) -> BindingPlan:
     """Store the record of stray writes first, because a change of the API server removes the evidence."""
     is_blocked = plan.problem is not None
     record = stray_writes.plan_record(observed, is_configured=plan.is_configured, is_blocked=is_blocked)
-    steps = patch_object(observed.record_config_map, stray_writes.record_patch(observed, record, is_blocked=is_blocked))
+    body = stray_writes.record_patch(observed, record, is_blocked=is_blocked)
+    steps = patch_object(observed.record_config_map, body, PatchRecordFirst if plan.steps else MergePatch)
     if rejection := _find_rejection(observed, steps):
         return replace(plan, problem=plan.problem or rejection, requeue_after=None)
     return replace(plan, steps=(*steps, *plan.steps))

@@ -41,6 +41,11 @@ class BindingPlan(Plan):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class PatchRecordFirst(MergePatch):
+    """Patch the record before more urgent steps. Even a temporary failure is a rejection, so that they proceed."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class StartAgent(Step):
     """Start an agent pod that edits the node's kube-apiserver manifest."""
 
@@ -88,11 +93,13 @@ class PatchKubeadmConfig(Step):
 AgentStep = StartAgent | DeleteAgent | DeleteAgentSecret
 
 
-def patch_object(live: KubeObject | None, body: Manifest | None) -> tuple[Step, ...]:
+def patch_object(
+    live: KubeObject | None, body: Manifest | None, step_type: type[MergePatch] = MergePatch
+) -> tuple[Step, ...]:
     """Patch an object in the operator's own cluster. Return no step without a `body`."""
     if live is None or body is None:
         return ()
-    return (MergePatch(kind=live.kind, name=live.name, namespace=live.namespace, body=body),)
+    return (step_type(kind=live.kind, name=live.name, namespace=live.namespace, body=body),)
 
 
 def patch_kubeadm_config(observed: Observation, body: Manifest | None) -> tuple[Step, ...]:
