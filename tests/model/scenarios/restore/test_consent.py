@@ -373,19 +373,23 @@ def test_quorum_loss_can_be_confirmed_hours_after_it_was_reported() -> None:
     world.close()
 
 
-def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage() -> None:
+@pytest.mark.parametrize("tick_seconds", [10, 3600])
+@pytest.mark.parametrize("was_seen", [False, True])
+def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick_seconds: int, was_seen: bool) -> None:
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
-    recovery.request_recovery(world)
+    request = world.recovery_request("a-2", accept_data_loss=True)
+    if was_seen:
+        world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
+        run(world, 2)
+    world.apply(recovery.spec(**request))
     world.kubernetes.nodes.unschedulable.clear()
     for _ in range(10):
-        world.tick(3600)
+        world.tick(tick_seconds)
     assert world.write()
     recovery.lose_nodes(world)
     world.tick()
     world.operator.restart()
-    run(world, 20)
-    assert not world.recovery()
-    world.close()
+    assert_only_a_new_confirmation_recovers(world, request)
 
 
 def test_consent_to_data_loss_from_an_earlier_outage_does_not_count() -> None:

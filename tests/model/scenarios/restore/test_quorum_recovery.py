@@ -126,7 +126,9 @@ def test_members_returning_during_recovery_do_not_form_a_second_quorum(fault: Fa
     world = cluster_without_quorum(lose_nodes)
     before, writes = world.cluster_id, rewind_commit_index(world)
     request_recovery(world)
-    run_with_faults(world, fault, 1, rounds=back)
+    world.reconcile({1: "crash after"})  # An earlier crash would end the request.
+    assert world.recovery()
+    run_with_faults(world, fault, 1, rounds=back - 1)
     world.kubernetes.nodes.unschedulable.clear()
     run_with_faults(world, fault, 1, rounds=10)
     world.settle()

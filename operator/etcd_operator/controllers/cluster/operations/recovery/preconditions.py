@@ -67,13 +67,16 @@ def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
 
 
 def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
-    """Record when a new request expires. Replace the ID of a request that has expired or was withdrawn."""
+    """Record when a new request expires. Replace the ID of a request that has ended."""
     observed = state.observed
     if not is_issued_for(observed.cluster.metadata, loss.id):
         return _with_new_id(state, loss)
     if not observed.cluster.spec.recovery.confirms(loss.id):
         return _with_new_id(state, loss) if loss.expires_at else loss
-    requested_at = earliest_confirmation(loss.id, observed.unconfirmed) or loss.since
+    requested_at = earliest_confirmation(loss.id, observed.unconfirmed)
+    if requested_at is None:
+        # The operator has restarted since the request. Meanwhile, the quorum may have returned and accepted writes.
+        return _with_new_id(state, loss)
     expires_at = loss.expires_at or requested_at + REQUEST_TIMEOUT
     if observed.at >= expires_at:
         return _with_new_id(state, loss)

@@ -206,10 +206,11 @@ def test_request_expires_after_the_last_read_that_lacked_it() -> None:
     assert reported_loss(observed).expires_at == read_at + timedelta(minutes=10)
 
 
-def test_request_for_a_recent_loss_survives_a_restart_of_the_operator() -> None:
+def test_request_ends_with_a_restart_of_the_operator() -> None:
     observed = replace(with_lost_quorum("a-0", "a-1", **request("a-2")), unconfirmed=None)
-    observed = with_status(observed, quorum_lost={"id": LOSS_ID, "since": NOW - timedelta(minutes=9)})
-    assert plan_for(observed).rule == "begin_recovery"
+    observed = with_status(observed, quorum_lost={"id": LOSS_ID, "since": NOW - timedelta(minutes=1)})
+    assert plan_for(observed).rule not in RECOVERY_RULES
+    assert reported_loss(observed).id == NEW_ID
 
 
 def test_expired_request_is_told_the_new_id() -> None:
