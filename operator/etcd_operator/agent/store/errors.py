@@ -4,6 +4,7 @@ A message has the operation, the object, the cause that the server or the networ
 """
 
 import errno
+import html
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -156,7 +157,7 @@ def _describe_cause(error: Exception) -> str:
         return "The volume is full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else str(error.strerror or error)
     text = str(error)
     if (code := error_code(error)) and (message := _MESSAGE.search(text)):
-        return f"{message[1].rstrip('.')[:_MAX_CAUSE_CHARS]} ({code})"
+        return f"{html.unescape(message[1]).rstrip('.')[:_MAX_CAUSE_CHARS]} ({code})"
     host = _HOST.search(text)
     if host and (status := _STATUS.search(text)):
         return f"{host[1]} answered {status[1]} {code or status[2].strip()}"

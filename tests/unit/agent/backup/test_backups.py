@@ -284,6 +284,7 @@ def test_store_errors_are_translated() -> None:
             PermissionDeniedError("<Code>InvalidKey</Code><Message>No such key.</Message>"),
             r"No such key \(InvalidKey\)",
         ),
+        (GenericError("<Code>Malformed</Code><Message>Region &#34;a&#34; is wrong</Message>"), 'Region "a" is wrong'),
         (GenericError("<Code>ServerBusy</Code><Message>Busy.\nRequestId:0a1d</Message>"), r"Busy \(ServerBusy\)\.$"),
         (PermissionDeniedError("<Message>Server failed to authenticate the request."), "Check the Azure credentials"),
         (FileNotFoundError("... <Code>NoSuchBucket</Code> ..."), "Create the bucket"),
