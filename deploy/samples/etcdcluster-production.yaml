@@ -7,6 +7,10 @@ metadata:
 spec:
   members: 3
   version: "3.7.3"
+  bootstrap:                        # After a loss of the namespace, this manifest restores the latest data.
+    from:
+      scheduleRef: {name: sample}
+    startEmptyIfNoBackup: true
   storage:
     storageClassName: fast
     size: 16Gi
