@@ -350,7 +350,8 @@ def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
 def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, rounds: int) -> None:
     world = cluster_without_quorum(lose_nodes)
     writes = rewind_commit_index(world)
-    request_recovery(world)
+    manifest = spec(**world.recovery_request("a-2", accept_data_loss=True))
+    world.apply(manifest)
     run_until(world, lambda: "Switching" in world.recovery())
     for _ in range(rounds):
         world.reconcile({1: "crash after"})
@@ -358,7 +359,7 @@ def test_data_survives_losing_objects_during_the_switch(kind: str, name: str, ro
     world.delete(kind, name)
     for _ in range(10):
         world.tick()
-    request_recovery(world)
+    world.apply(manifest)
     world.settle()
     assert_all_members_have(world, writes)
     world.close()
