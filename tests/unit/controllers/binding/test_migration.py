@@ -283,7 +283,7 @@ def run_to_the_end(migration: Migration, *, is_canceled: bool) -> None:
         assert not migration.tenant.restarts
     else:
         migration.open()
-        migration.run(3)
+        migration.run(4)  # The record of the served data takes one reconcile, and so does a crash.
         assert migration.binding.status["migration"]["switched"]
         migration.bind(17)
         assert migration.scenario.is_bound_to(*URLS)
