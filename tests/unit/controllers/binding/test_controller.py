@@ -76,7 +76,9 @@ class FakeKube:
         desired = (labels or {}).items()
         return copy.deepcopy([item for item in in_namespace if desired <= item["metadata"].get("labels", {}).items()])
 
-    async def patch(self, resource: Resource, namespace: str, name: str, patch: Manifest) -> None:
+    async def patch(
+        self, resource: Resource, namespace: str, name: str, patch: Manifest, *, subresource: str | None = None
+    ) -> None:
         existing = self.objects[resource.kind, namespace, name]
         if patch["metadata"]["resourceVersion"] != existing["metadata"]["resourceVersion"]:
             raise Conflict(status=409, reason="Conflict", message="edited", details={}, request="patch")

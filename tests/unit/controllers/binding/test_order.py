@@ -1,5 +1,6 @@
 """The order of a plan's writes, and which of them continue when another is rejected."""
 
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -39,10 +40,10 @@ def world(monkeypatch: pytest.MonkeyPatch) -> HostedWorld:
 def fail_patches(kube: FakeKube, **errors: KubeError) -> None:
     """Answer the patches of each named kind with its error."""
 
-    async def patch(resource: Resource, *args: Any) -> None:
+    async def patch(resource: Resource, *args: Any, **options: Any) -> None:
         if resource.kind in errors:
             raise errors[resource.kind]
-        await FakeKube.patch(kube, resource, *args)
+        await FakeKube.patch(kube, resource, *args, **options)
 
     vars(kube)["patch"] = patch
 
@@ -70,6 +71,15 @@ def test_temporary_failure_of_the_record_is_retried_without_a_report(world: Host
     with pytest.raises(Unavailable):
         world.run(1)
     assert world.state == ("Bound", "Bound")
+
+
+def test_lasting_failure_of_the_record_is_reported(world: HostedWorld) -> None:
+    fail_patches(world.kube, ConfigMap=UNAVAILABLE)
+    world.container["args"].append("--v=3")
+    for _ in range(4):
+        with suppress(Unavailable):
+            world.run(1, seconds=100)
+    assert world.state == ("Degraded", "ReconcileFailed")
 
 
 @pytest.mark.parametrize("error", [DENIED, UNAVAILABLE, KubeError(status=413, reason="TooLarge", message="no")])
