@@ -229,6 +229,27 @@ async def test_base_from_earlier_restores(lab: Lab) -> None:
 
 
 @pytest.mark.slow
+@on_all_versions
+@pytest.mark.parametrize("is_compacted_again", [False, True])
+async def test_recorder_that_is_late_after_a_restore_continues_the_first_base(
+    lab: Lab, is_compacted_again: bool
+) -> None:
+    source = random.Random(1)
+    async with lab.recording():
+        await lab.write_randomly(source, 10)
+        await lab.wait_until_stored()
+    await restore_source(lab, await lab.back_up(), None, "restored")
+    if is_compacted_again:
+        await lab.put(b"deleted")
+        await lab.delete(b"deleted")
+        await lab.compact((await lab.contents())[0])
+    base = await lab.back_up()
+    await lab.write_randomly(source, 30)
+    async with lab.recording():
+        await assert_equal_at_present(lab, base)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("lab", "older"), [("3.7.3", "3.6.16"), ("3.6.16", "3.5.35")], indirect=["lab"])
 async def test_bases_around_a_downgrade(lab: Lab, older: str) -> None:
     source, member, client = random.Random(1), lab.etcd.members["m0"], lab.etcd.client

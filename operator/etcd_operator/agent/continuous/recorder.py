@@ -174,19 +174,23 @@ class Recorder:
         tls = read_tls_identity(Path(self._task.certificate)) if self._task.certificate else None
         async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
             cluster_id, revision = await reader.head()
-            cutter = self._cutter_for(timeline_of(self._task.namespace, hex_id(cluster_id)), revision)
+            timeline = timeline_of(self._task.namespace, hex_id(cluster_id))
+            cutter = self._cutter_for(timeline, await reader.oldest_revision(revision), revision)
             has_advanced = asyncio.Event()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
 
-    def _cutter_for(self, timeline: str, revision: int) -> Cutter:
-        """Return the cutter that continues the timeline, whose present revision is given. Raises `EtcdError`."""
+    def _cutter_for(self, timeline: str, oldest_revision: int, revision: int) -> Cutter:
+        """Return the cutter that continues the timeline, for which etcd has these revisions. Raises `EtcdError`."""
         assert self._recording is not None
         if self._cutter is None or self._cutter.timeline != timeline:
             self._has_diverged = False
             recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
-            self._start_after(timeline, recording.last_revision(timeline) or revision)
+            # After a restore, the first base does not wait for the recorder. Only the very first recording has nothing
+            # to catch up on.
+            start_revision = oldest_revision if recording.spans else revision
+            self._start_after(timeline, recording.last_revision(timeline) or start_revision)
         assert self._cutter is not None
         recorded = self._cutter.last_revision
         if revision < recorded or (self._has_diverged and revision == recorded):

@@ -75,6 +75,31 @@ class HistoryReader:
             header = (await self._keys.Range(request, timeout=_READ_TIMEOUT_SECONDS)).header
         return header.cluster_id, header.revision
 
+    async def oldest_revision(self, present_revision: int) -> int:
+        """Return the revision of the last compaction, or 1 if there was none. A watch can start there.
+
+        Only a watch and `HashKV` report that revision, and both can read the whole history. This bisects instead.
+        """
+        lowest, highest = 1, present_revision
+        while lowest < highest:
+            middle = (lowest + highest) // 2
+            if await self._is_compacted(middle):
+                lowest = middle + 1
+            else:
+                highest = middle
+        return lowest
+
+    async def _is_compacted(self, revision: int) -> bool:
+        try:
+            with _etcd_errors():
+                request = rpc.RangeRequest(key=b"\0", count_only=True, revision=revision)
+                await self._keys.Range(request, timeout=_READ_TIMEOUT_SECONDS)
+        except EtcdError as error:
+            if error.kind != ErrorKind.COMPACTED:
+                raise
+            return True
+        return False
+
     async def granted_ttl(self, lease_id: int) -> int:
         """Return the seconds for which a lease was granted, or 0 if it has ended."""
         with _etcd_errors():

@@ -137,6 +137,49 @@ def test_disaster_loses_only_the_unrecorded_writes(world: Simulation, how: str) 
     assert any("at revision" in event for event in world.operator.events)
 
 
+@pytest.mark.parametrize("cluster", [{"members": 3}], indirect=True)
+@pytest.mark.parametrize("is_restarted", [False, True])
+@pytest.mark.parametrize("operation", ["restore", "rollback", "recovery", "rebuild"])
+@pytest.mark.sampled(every=5)
+def test_first_base_of_a_timeline_is_continued_by_a_late_recorder(
+    world: Simulation, operation: str, is_restarted: bool
+) -> None:
+    record(world)
+    target, _ = pass_a_moment(world)
+    if operation == "rollback":
+        restore(world, target)
+        wait_until_recording(world)
+    world.recorders.hang = True
+    if operation == "restore":
+        restore(world, target)
+    elif operation == "rollback":
+        world.user.edit(*RESTORE, rollback=True)
+    elif operation == "recovery":
+        for member in ("a-0", "a-2"):
+            world.faults.wipe(member)
+        world.run_until(lambda: world.status("EtcdCluster", "a").get("quorumLost"))
+        world.run(5, seconds=20)
+        world.user.recover("a", "a-1")
+    else:
+        lose_cluster(world)
+        world.user.rebuild("a", FROM_SCHEDULE)
+    world.settle()
+    world.wait_for_scheduled_backups(1)
+    world.user.fill("a", 5)
+    expected = keys(world)
+    world.jobs.hang = True  # No further base can close a gap.
+    if is_restarted:
+        world.faults.kill_recorders()
+    world.recorders.hang = False
+    wait_until_recording(world)
+    world.user.delete(*SCHEDULE)
+    lose_cluster(world)
+    world.faults.end_all()
+    world.user.rebuild("a", FROM_STORE)
+    world.settle()
+    assert keys(world) == expected
+
+
 def test_target_of_a_new_cluster_can_be_corrected(world: Simulation) -> None:
     record(world)
     target, expected = pass_a_moment(world)

@@ -42,7 +42,7 @@ class SteppedRecorder(Recorder):
     was_connected = False
     listed_at = 0.0
 
-    async def step(self, data: Data | None, compacted: int) -> None:
+    async def step(self, data: Data | None, oldest_revision: int) -> None:
         """Receive the committed entries of the member that the Service leads to, if any, and store the segments."""
         if self._recording is None or self._clock() - self.listed_at >= LIST_SECONDS:
             self.listed_at = self._clock()
@@ -51,7 +51,7 @@ class SteppedRecorder(Recorder):
             return
         if data is not None:
             with suppress(EtcdError):
-                self._receive(data, compacted)
+                self._receive(data, oldest_revision)
         elif self._cutter:
             self._cutter.flush(self._now_ms())
         self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
@@ -61,14 +61,14 @@ class SteppedRecorder(Recorder):
         except StoreError as error:
             await self._pause_after(error)
 
-    def _receive(self, data: Data, compacted: int) -> None:
+    def _receive(self, data: Data, oldest_revision: int) -> None:
         timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
-        cutter = self._cutter_for(timeline, data.revision)
+        cutter = self._cutter_for(timeline, oldest_revision, data.revision)
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
-        elif cutter.last_revision < compacted:
+        elif cutter.last_revision < oldest_revision:
             self._skip_to(data.revision)
-            cutter = self._cutter_for(timeline, data.revision)
+            cutter = self._cutter_for(timeline, oldest_revision, data.revision)
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
         for revision in range(cutter.last_revision + 1, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]
@@ -116,7 +116,11 @@ class Recorders:
                 recorder.was_connected = False
             else:
                 data = self._served_data(pod["metadata"]["labels"][CLIENT_OF])
-                run_async(recorder.step(data, self.compacted.get(data.cluster_id, 0) if data else 0))
+                run_async(recorder.step(data, self._oldest_revision(data) if data else 0))
+
+    def _oldest_revision(self, data: Data) -> int:
+        restored_entries = len(self._kubernetes.etcd.restored.get(data.cluster_id, ())) if data.compacted else 0
+        return max(data.revision_offset + restored_entries, self.compacted.get(data.cluster_id, 1))
 
     def _served_data(self, cluster: str) -> Data | None:
         etcd = self._kubernetes.etcd

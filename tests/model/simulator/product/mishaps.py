@@ -46,6 +46,10 @@ def _hang_issuers(scene: Scene) -> None:
         issuer.is_up = False
 
 
+def _hang_recorders(scene: Scene) -> None:
+    scene.world.recorders.hang = True
+
+
 def _hang_rollouts(scene: Scene) -> None:
     for api_server in scene.world.api_servers.values():
         api_server.is_rollout_stuck = True
@@ -276,6 +280,7 @@ MISHAPS: dict[str, Action] = {
     ),
     "DNS fails": _fail_dns,
     "a recorder is killed": lambda scene: scene.world.faults.kill_recorders(),
+    "recorders hang": _hang_recorders,
     "a recorder misses a compaction": lambda scene: scene.world.faults.compact_behind_recorder(scene.cluster),
     "a segment is damaged": _damage_segment,
     "a quota allows no more claims": _fill_claim_quota,

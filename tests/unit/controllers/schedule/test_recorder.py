@@ -80,14 +80,6 @@ def test_backup_that_failed_in_the_disaster_does_not_delay_the_base_of_the_resto
     assert bool(find_extra_base(observed)) == is_due
 
 
-@pytest.mark.parametrize(("revisions", "is_due"), [((97,), True), ((100,), False), ((90, 97), False)])
-def test_first_base_is_repeated_at_once_if_the_recording_began_after_it(
-    revisions: tuple[int, ...], is_due: bool
-) -> None:
-    bases = (make_backup(NOW - timedelta(seconds=5), revision=revision, is_extra=True) for revision in revisions)
-    assert bool(find_extra_base(recording_until(1000, *bases))) == is_due
-
-
 async def passes_liveness_probe(port: int) -> bool:
     _, *arguments = liveness_probe(port)["exec"]["command"]
     try:

@@ -174,19 +174,9 @@ def next_base_time(observed: Observation) -> datetime | None:
         unusable = takewhile(lambda item: not item.good, observed.backups[::-1])
         stored_in_vain = sum(backup.completed for backup in unusable)
         return last.created_at + FAILED_BASE_INTERVAL * (1 << min(stored_in_vain, MAX_BASE_DOUBLINGS))
-    if not last.is_extra or last.cluster_id != observed.cluster.cluster_id or _precedes_recording(observed, last):
+    if not last.is_extra or last.cluster_id != observed.cluster.cluster_id:
         return None
     return last.created_at + _extra_base_interval(observed)
-
-
-def _precedes_recording(observed: Observation, backup: BackupRecord) -> bool:
-    """Whether this is the only base of its timeline, and the recording does not continue it.
-
-    After a restore, the first base can be taken before the recorder has reconnected. A write in between is a gap.
-    """
-    span = current_span(observed)
-    is_only_base = [base for base in observed.base_backups if base.cluster_id == backup.cluster_id] == [backup]
-    return span is not None and is_only_base and not _reaches(observed, backup, span)
 
 
 def _extra_base_interval(observed: Observation) -> timedelta:
@@ -199,16 +189,13 @@ def _extra_base_interval(observed: Observation) -> timedelta:
 
 def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> bool:
     """Whether a short replay from this backup reaches the present, and needs only the present keys."""
-    # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
-    is_recent = span.last_revision < min(MAX_REVISION_GROWTH * backup.revision, backup.revision + MAX_REPLAY_REVISIONS)
-    has_present_keys = set(backup.recipients) == set(observed.schedule.spec.recipients)
-    return _reaches(observed, backup, span) and is_recent and has_present_keys
-
-
-def _reaches(observed: Observation, backup: BackupRecord, span: Span) -> bool:
-    """Whether the recording continues the backup to the end of the span, without a gap."""
     base, recording = base_of(observed, backup), observed.recorder.recording or Recording()
-    return base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
+    is_reachable = (
+        base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
+    )
+    # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
+    is_recent = span.last_revision < min(MAX_REVISION_GROWTH * base.revision, base.revision + MAX_REPLAY_REVISIONS)
+    return is_reachable and is_recent and set(backup.recipients) == set(observed.schedule.spec.recipients)
 
 
 def find_recording_problem(observed: Observation) -> Problem | None:
