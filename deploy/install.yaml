@@ -5263,8 +5263,8 @@ spec:
                       all members have stopped.
 
 
-                      An ID works once. If the recovery has not started within 10 minutes, the request expires,
-                      and the ID changes.'
+                      An ID works once. If the recovery has not started within 10 minutes, or before the operator
+                      restarts, the request ends, and the ID changes.'
                     maxLength: 64
                     type: string
                   forceFrom:
@@ -6372,8 +6372,8 @@ spec:
                     maxLength: 64
                     type: string
                   id:
-                    description: Value for spec.recovery.confirm. It is new for each loss, and after a request has
-                      expired or was withdrawn.
+                    description: Value for spec.recovery.confirm. It changes with each loss, ended request and restart
+                      of the operator.
                     maxLength: 512
                     type: string
                   members:

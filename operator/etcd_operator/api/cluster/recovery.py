@@ -93,7 +93,8 @@ class RecoverySpec(ApiModel):
     confirm: Annotated[str, Field(max_length=64)] | None = None
     """Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
-    An ID works once. If the recovery has not started within 10 minutes, the request expires, and the ID changes.
+    An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request
+    ends, and the ID changes.
     """
     accept_data_loss: Annotated[str, Field(max_length=64)] | None = None
     """Set to status.quorumLost.id to recover from the forceFrom member even if another member has newer writes, or
@@ -114,7 +115,7 @@ class QuorumLost(ApiModel):
     """An ongoing loss of quorum."""
 
     id: ShortText
-    """Value for spec.recovery.confirm. It is new for each loss, and after a request has expired or was withdrawn."""
+    """Value for spec.recovery.confirm. It changes with each loss, ended request and restart of the operator."""
     since: Time
     """Time when the loss was first observed."""
     members: Annotated[tuple[ShortText, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()

@@ -374,14 +374,19 @@ def test_quorum_loss_can_be_confirmed_hours_after_it_was_reported() -> None:
 
 
 @pytest.mark.parametrize("tick_seconds", [10, 3600])
-@pytest.mark.parametrize("was_seen", [False, True])
-def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick_seconds: int, was_seen: bool) -> None:
+@pytest.mark.parametrize("stage", ["unsent", "sent", "seen", "recorded"])
+def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick_seconds: int, stage: str) -> None:
+    """`stage` is how far the request got before the operator stopped."""
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
     request = world.recovery_request("a-2", accept_data_loss=True)
-    if was_seen:
+    if stage == "seen":
         world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
         run(world, 2)
-    world.apply(recovery.spec(**request))
+    if stage != "unsent":
+        world.apply(recovery.spec(**request))
+    if stage == "recorded":
+        world.reconcile({1: "crash after"})
+        assert world.recovery()
     world.kubernetes.nodes.unschedulable.clear()
     for _ in range(10):
         world.tick(tick_seconds)
@@ -389,6 +394,7 @@ def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick
     recovery.lose_nodes(world)
     world.tick()
     world.operator.restart()
+    run(world, 3)
     assert_only_a_new_confirmation_recovers(world, request)
 
 

@@ -110,6 +110,7 @@ def test_recovery_survives_a_fault_at_any_write(fault: Fault, nth: int) -> None:
     world = cluster_without_quorum(lose_volumes)
     before, writes = world.cluster_id, rewind_commit_index(world)
     request_recovery(world)
+    begin_before_crashes(world, fault)
     run_with_faults(world, fault, nth, rounds=60)
     world.settle()
     assert world.cluster_id != before
@@ -126,8 +127,7 @@ def test_members_returning_during_recovery_do_not_form_a_second_quorum(fault: Fa
     world = cluster_without_quorum(lose_nodes)
     before, writes = world.cluster_id, rewind_commit_index(world)
     request_recovery(world)
-    world.reconcile({1: "crash after"})  # An earlier crash would end the request.
-    assert world.recovery()
+    begin_before_crashes(world, fault)
     run_with_faults(world, fault, 1, rounds=back - 1)
     world.kubernetes.nodes.unschedulable.clear()
     run_with_faults(world, fault, 1, rounds=10)
@@ -135,6 +135,12 @@ def test_members_returning_during_recovery_do_not_form_a_second_quorum(fault: Fa
     assert (world.cluster_id != before) == bool(world.forced_members)
     assert_all_members_have(world, writes)
     world.close()
+
+
+def begin_before_crashes(world: World, fault: Fault) -> None:
+    """Run until the members begin to stop, if the fault is a crash. An earlier crash would end the request."""
+    if fault.startswith("crash"):
+        run_until(world, lambda: (world.store.get("StatefulSet", "a") or {})["spec"]["replicas"] == 0)
 
 
 def run_with_faults(world: World, fault: Fault, nth: int, *, rounds: int) -> None:
@@ -269,6 +275,7 @@ def test_recovery_uses_the_most_recent_log(fault: Fault | None) -> None:
     world, ahead, writes = two_left_of_five()
     request_five_member_recovery(world, "a-3")
     if fault is not None:
+        begin_before_crashes(world, fault)
         run_with_faults(world, fault, 1, rounds=60)
     assert_recovered_from(world, ahead, writes)
 

@@ -2474,7 +2474,7 @@ spec:
                       description: |-
                         Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
-                        An ID works once. If the recovery has not started within 10 minutes, the request expires, and the ID changes.
+                        An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request ends, and the ID changes.
                       type: string
                       maxLength: 64
                     acceptDataLoss:
@@ -3613,8 +3613,8 @@ spec:
                     - since
                   properties:
                     id:
-                      description: Value for spec.recovery.confirm. It is new for each loss, and after a request
-                        has expired or was withdrawn.
+                      description: Value for spec.recovery.confirm. It changes with each loss, ended request and
+                        restart of the operator.
                       type: string
                       maxLength: 512
                     since:

@@ -97,8 +97,8 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         command = f"kubectl etcd recover {metadata.name} -n {metadata.namespace} --member {source}"
         return (
             f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. The ID "
-            "changes with each loss, and when a request expires or is withdrawn. A request can expire at once if the "
-            f"operator was restarting. If this loss is permanent, run '{command}', or set {CONFIRM_FIELD} to {loss.id}."
+            "changes with each loss, when a request expires or is withdrawn, and when the operator restarts. If this "
+            f"loss is permanent, run '{command}', or set {CONFIRM_FIELD} to {loss.id}."
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."
@@ -206,8 +206,8 @@ def _stop_members(state: ClusterState, recovery: Recovery) -> Plan:
     if is_recovery_withdrawn(state, recovery):
         if state.observed.is_status_rejected:
             # Waiting for a new ID would keep the members stopped, and the request valid without a time limit.
-            return _remove_record(state, "its request was withdrawn")
-        return _cancel(state, recovery, "its request was withdrawn")
+            return _remove_record(state, "its request has ended")
+        return _cancel(state, recovery, "its request has ended")
     if steps := correct_stateful_set(state, f"Stopping all members to recover quorum from {recovery.member}."):
         return Plan(steps=steps)
     comparing = is_comparing(state, recovery)

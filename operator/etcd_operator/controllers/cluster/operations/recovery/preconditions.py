@@ -67,16 +67,14 @@ def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
 
 
 def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
-    """Record when a new request expires. Replace the ID of a request that has ended."""
+    """Record when a new request expires. Replace an ID from before a restart, and that of a request that has ended."""
     observed = state.observed
-    if not is_issued_for(observed.cluster.metadata, loss.id):
+    requested_at = earliest_confirmation(loss.id, observed.unconfirmed)
+    # While no operator was running, the quorum may have returned, accepted writes, and been lost again.
+    if requested_at is None or not is_issued_for(observed.cluster.metadata, loss.id):
         return _with_new_id(state, loss)
     if not observed.cluster.spec.recovery.confirms(loss.id):
         return _with_new_id(state, loss) if loss.expires_at else loss
-    requested_at = earliest_confirmation(loss.id, observed.unconfirmed)
-    if requested_at is None:
-        # The operator has restarted since the request. Meanwhile, the quorum may have returned and accepted writes.
-        return _with_new_id(state, loss)
     expires_at = loss.expires_at or requested_at + REQUEST_TIMEOUT
     if observed.at >= expires_at:
         return _with_new_id(state, loss)
@@ -159,10 +157,14 @@ def is_recovery_canceled(state: ClusterState) -> bool:
 def is_recovery_withdrawn(state: ClusterState, recovery: Recovery) -> bool:
     """Whether the user has withdrawn the request while that still cancels the recovery.
 
+    A restart of the operator before the members began to stop counts as a withdrawal, because they kept running.
     The cancellation replaces the ID in the status before it removes the recovery record, so that the ID works once.
     """
     if recovery.phase != "Stopping" or recovery.irreversible:
         return False
+    has_restarted = earliest_confirmation(recovery.confirmed_id, state.observed.unconfirmed) is None
+    if has_restarted and state.observed.objects.replicas(state.applied.names) != 0:
+        return True
     cluster = state.observed.cluster
     has_new_id = cluster.status.quorum_lost is not None and cluster.status.quorum_lost.id != recovery.confirmed_id
     is_from_earlier_object = not is_issued_for(cluster.metadata, recovery.confirmed_id)

@@ -381,7 +381,7 @@ def test_recovery_can_be_canceled_while_stopping(removed: str, is_applied_again:
     observed = with_status(observed, quorum_lost=LOSS | {"id": NEW_ID})
     step = recovery_step(with_recovery_spec(observed, **request("a-2")) if is_applied_again else observed)
     assert "recovery" not in record_fields(step.manifest)
-    assert "its request was withdrawn" in step.reason
+    assert "its request has ended" in step.reason
 
 
 def test_started_recovery_does_not_expire() -> None:
