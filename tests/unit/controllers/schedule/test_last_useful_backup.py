@@ -457,3 +457,13 @@ def test_chosen_restore_gives_up_the_other_data_but_not_its_own(
     world.switch_data("e3", "e2/replaced", f"e1.1.e3.{time}/source", f"e3.{time}/accepted")
     world.run(keys)
     assert (world.retained_keys(), world.is_paused()) == (retained, is_paused)
+
+
+def test_chosen_restore_keeps_the_best_backup_that_was_held() -> None:
+    world = Scheduled()
+    world.run(900, 50, 50)
+    assert world.is_paused()
+    time = int(world.at.timestamp()) + 60
+    world.switch_data("e2", "e1/replaced", f"other.1.e2.{time}/source", f"e2.{time}/accepted")
+    world.run(60, 60, 60)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 50, 60], False)

@@ -250,8 +250,13 @@ class Observation:
         chosen = [contents for contents in series if contents.name in later]
         restored = self._restored_backup(series, chosen, accepted_at)
         succession = compare_backups([restored, *chosen], are_related=True) if restored else compare_backups(chosen)
-        # After a restore of a held backup, those that lacked its data must still not cause it to expire.
-        return replace(succession, deficient=succession.deficient | (whole.deficient - later))
+        return replace(
+            succession,
+            # After a restore of a held backup, those that lacked its data must still not cause it to expire.
+            deficient=succession.deficient | (whole.deficient - later),
+            # Whoever restores other data may not know that a backup was held.
+            references=succession.references | {backup.name for backup in whole.held},
+        )
 
     def _restored_backup(
         self, series: list[Contents], chosen: list[Contents], accepted_at: datetime
