@@ -8,7 +8,7 @@ import pytest
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.core.kube.names import Manifest
-from unit.controllers.binding.hosted_world import HostedWorld
+from unit.controllers.binding.hosted_world import OLD_ETCD, HostedWorld
 from unit.controllers.binding.test_controller import (
     ACCESS,
     FakeKube,
@@ -88,6 +88,14 @@ def test_failed_record_of_stray_writes_does_not_hold_up_the_switch_back(world: H
     sync_git(world)
     world.run(2)
     assert world.is_configured
+    assert world.status["strayWrites"]
+
+
+def test_failed_record_does_not_hide_stray_writes(world: HostedWorld) -> None:
+    fail_patches(world.kube, ConfigMap=UNAVAILABLE)
+    world.start_pod("stray", uses_cluster=False)["spec"]["containers"][0]["args"] = [OLD_ETCD]
+    world.run(2)
+    assert world.state == ("Degraded", "RequestRejected")
     assert world.status["strayWrites"]
 
 

@@ -88,7 +88,8 @@ def _with_stray_record(observed: Observation, plan: BindingPlan) -> BindingPlan:
     is_blocked = plan.problem is not None
     record = stray_writes.plan_record(observed, is_configured=plan.is_configured, is_blocked=is_blocked)
     body = stray_writes.record_patch(observed, record, is_blocked=is_blocked)
-    steps = patch_object(observed.record_config_map, body, PatchRecordFirst if plan.steps else MergePatch)
+    is_urgent = plan.steps or is_blocked or record.incident
+    steps = patch_object(observed.record_config_map, body, PatchRecordFirst if is_urgent else MergePatch)
     if rejection := _find_rejection(observed, steps):
         return replace(plan, problem=plan.problem or rejection, requeue_after=None)
     return replace(plan, steps=(*steps, *plan.steps))

@@ -42,7 +42,7 @@ class BindingPlan(Plan):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PatchRecordFirst(MergePatch):
-    """Patch the record before more urgent steps. Even a temporary failure is a rejection, so that they proceed."""
+    """Patch the record before urgent steps or reports. Even a temporary failure is a rejection, so they proceed."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
