@@ -266,6 +266,27 @@ async def test_recording_shows_the_revision_before_the_deletion(lab: Lab, guest:
 
 
 @pytest.mark.slow
+async def test_deletion_that_ended_while_no_recorder_ran_is_found(lab: Lab, guest: Guest) -> None:
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"/marker"))
+        base = await lab.back_up()
+        guest.apply("ConfigMap", "settings")
+        guest.kubectl("delete", "namespace/shop", "--wait=false")
+        began = int(guest.kubectl("get", "namespace/shop", "-o", "jsonpath={.metadata.resourceVersion}"))
+        await lab.wait_until_stored(await lab.put(b"/marker"))
+    await lab.put(b"/marker")  # The recorder stores the first revision that it catches up on by itself.
+    guest.kubectl("label", "namespace/shop", "stuck=true")
+    namespace = json.loads(guest.kubectl("get", "namespace/shop", "-o", "json"))
+    guest.kubectl("replace", "--raw=/api/v1/namespaces/shop/finalize", "-f", "-", stdin=namespace | {"spec": {}})
+    async with lab.recording():
+        deletion = DeletionQuery(selection=Selection(objects=("namespace/shop",)), requested_at=datetime.now(UTC))
+        await lab.wait_until_stored(await lab.put(b"/marker"))
+        cluster = KnownCluster(key=base.cluster_key, cluster_id=base.cluster_id)
+        result = await select_point(Query(cluster=cluster, deletion=deletion), lab.store)
+    assert result["replayed_revision"] == began - 1
+
+
+@pytest.mark.slow
 async def test_replace_notices_a_running_api_server(lab: Lab, guest: Guest) -> None:
     lab.monkeypatch.setattr(restore, "QUIET_SECONDS", 11)  # It renews its leases every 10 seconds.
     pod = await Pod.for_new_backup(lab, Selection(prefix="/registry"), replaces=True)

@@ -37,7 +37,8 @@ async def find_deletion(store: SegmentStore, bases: Sequence[BackupManifest], se
                 _search_segment(search, stored, await anext(contents))
                 reached = min(reached, span.first_revision)
                 passed = (base.latest_revision for base in bases if base.revision >= reached - 1)
-                if not search.needs_earlier_writes(from_milliseconds(span.since_ms), min(passed, default=None)):
+                since = from_milliseconds(span.since_ms) if span.is_timed else None
+                if not search.needs_earlier_writes(since, min(passed, default=None)):
                     break
         return search.result()
     except RefusedError as error:

@@ -102,10 +102,11 @@ class DeletionSearch:
             if location := KeyLayout((), [prefix]).locate(key):
                 yield location
 
-    def needs_earlier_writes(self, time: datetime, base_revision: int | None) -> bool:
+    def needs_earlier_writes(self, time: datetime | None, base_revision: int | None) -> bool:
         """Whether the search must go on before this time.
 
         Args:
+            time: None if it is unknown, because the recorder caught up on the writes later.
             base_revision: That of the oldest backup that the search has passed, if any. It shows an object that has
                 been terminating for longer, so the search need not read the whole recording to rule that out. A
                 Namespace or a CRD always has such a write.
@@ -114,7 +115,7 @@ class DeletionSearch:
         def may_begin_earlier(key: bytes) -> bool:
             deletion = self._deletions[key]
             if deletion.marked_at:
-                return time > deletion.marked_at - _CLOCK_TOLERANCE
+                return time is None or time > deletion.marked_at - _CLOCK_TOLERANCE
             return self._has_contents(key) or base_revision is None or base_revision >= deletion.revision
 
         unfinished = (key for key, deletion in self._deletions.items() if not deletion.is_complete)

@@ -51,6 +51,7 @@ def test_search_ends_at_a_backup_unless_the_object_is_known_to_have_been_termina
     assert [removed.needs_earlier_writes(at(80), base) for base in (None, 90, 89)] == [True, True, False]
     stuck = search((85, SHOP, TERMINATING), (90, SHOP, None))
     assert [stuck.needs_earlier_writes(at(minute), 80) for minute in (20, 10)] == [True, False]
+    assert stuck.needs_earlier_writes(None, 80)
 
 
 def test_objects_must_be_from_one_accident() -> None:
