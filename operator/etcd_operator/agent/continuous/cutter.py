@@ -96,6 +96,8 @@ class Cutter:
         if is_late or not self._since_ms:
             self.flush(now_ms)
             self._since_ms = now_ms
+        if not self._confirmed_ms:
+            self._cut(now_ms, now_ms)  # Without this, the store might have no time for the timeline.
         self._confirmed_ms, self._confirmed_revision = now_ms, self.last_revision
         due_ms = self._interval_ms if self.has_unsaved_revisions else IDLE_SEGMENT_SECONDS * 1000
         if now_ms - self._last_cut_ms >= due_ms:
@@ -105,8 +107,7 @@ class Cutter:
 
     def flush(self, now_ms: int) -> None:
         """Finish the segment, which covers the time until the last confirmation."""
-        is_first = not self._last_cut_ms
-        if self.has_unsaved_revisions or 0 < self._since_ms < self._confirmed_ms or (is_first and self._since_ms):
+        if self.has_unsaved_revisions or 0 < self._since_ms < self._confirmed_ms:
             self._cut(self._confirmed_ms, now_ms)
         self._since_ms = self._confirmed_ms if self.last_revision == self._confirmed_revision else 0
 

@@ -187,8 +187,8 @@ class Recorder:
         if self._cutter is None or self._cutter.timeline != timeline:
             self._has_diverged = False
             recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
-            # After a restore, the first base does not wait for the recorder. Only the very first recording has nothing
-            # to catch up on.
+            # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
+            # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
             self._start_after(timeline, recording.last_revision(timeline) or start_revision)
         assert self._cutter is not None

@@ -86,3 +86,11 @@ def test_idle_etcd_gives_only_rare_segments_and_no_gap_after_an_outage() -> None
             history.confirm()
         history.now_ms += 1000
     assert (len(history.segments), len(history.recording.spans)) == (4, 1)
+
+
+def test_first_confirmation_is_stored_at_once_after_catching_up() -> None:
+    history = History()
+    history.write()
+    history.write()
+    history.confirm()
+    assert [(span.last_revision, span.until_ms) for span in history.recording.spans] == [(3, 0), (3, START_MS)]
