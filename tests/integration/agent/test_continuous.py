@@ -325,7 +325,7 @@ async def test_schedule_of_another_namespace_with_the_same_name_is_no_source(lab
         await lab.back_up()
         last = await lab.wait_until_stored(await lab.put(b"key"))
     assert await lab.restore_to(Target(revision=last), cluster="ns/a") == await lab.contents(last)
-    with pytest.raises(AgentError, match="No period is recorded"):
+    with pytest.raises(AgentError, match="no backup of other/a, only of ns/a"):
         await lab.restore_to(Target(revision=last), cluster="other/a")
 
 
