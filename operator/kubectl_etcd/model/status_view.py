@@ -13,6 +13,7 @@ from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, CertificateStatus, MemberStatus
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.kube.conditions import find_condition
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.formats import phase_text, relative, table
 from kubectl_etcd.model.members import has_client_tls, names_of
@@ -243,6 +244,8 @@ def _last_backup(overview: Overview) -> Text:
 
 def _related(resource: EtcdBackup | EtcdBackupSchedule | EtcdMigration | ApiServerBinding) -> Text:
     text = Text(f"{resource.metadata.name}, ") + phase_text(resource.status.phase)
-    if resource.status.message and resource.status.phase not in ("Active", "Bound", "Completed"):
+    ready = find_condition(resource.status.conditions, "Ready")
+    is_well = resource.status.phase in ("Active", "Bound", "Completed") and (ready is None or ready.status == "True")
+    if resource.status.message and not is_well:
         text.append(f": {resource.status.message}")
     return text

@@ -233,3 +233,12 @@ def test_only_next_step_of_a_hibernated_cluster_is_to_resume() -> None:
 def test_empty_start_is_shown_although_the_cluster_is_ready() -> None:
     restore = {"id": "bootstrap", "phase": "Skipped", "message": "It started empty.", "since": "2026-01-01T00:00:00Z"}
     assert "It started empty." in show(cluster=cluster(restore=restore))
+
+
+@pytest.mark.parametrize("ready", ["True", "False"])
+def test_active_schedule_says_why_it_is_not_ready(ready: str) -> None:
+    message = "Waiting for the recorder to catch up."
+    condition = {"type": "Ready", "status": ready, "reason": "R", "message": message, "lastTransitionTime": NOW}
+    status = {"phase": "Active", "message": message, "conditions": [condition]}
+    text = show(schedules=[EtcdBackupSchedule.model_validate({**schedules.manifest(), "status": status})])
+    assert (message in text) == (ready == "False")
