@@ -152,7 +152,11 @@ def test_member_with_full_volume_is_kept_and_recovers_after_expansion(etcd: Etcd
 def test_quorum_returns_when_full_volumes_are_expanded(etcd: Etcd, loop_volumes: LoopVolumes) -> None:
     before = identity(etcd)
     etcd.wait_event("VolumeTooSmall", "spec.options.quotaBackendBytes", timeout=10)
-    keys = write(etcd, SMALL_MIB)
+    keys = write(etcd, 5)
+    # Writes alone can fill the leader's volume first. They end there, and the followers keep a quorum.
+    for follower in set(MEMBERS) - {etcd.status()["leader"]}:
+        loop_volumes.run(follower, "cat /dev/zero > $1/ballast || true")
+    keys += write(etcd, 100)
     etcd.wait_condition("QuorumLost", "is full", "The quorum returns with all data", timeout=60)
     expand_and_verify(etcd, loop_volumes, keys)
     assert identity(etcd) == before
