@@ -152,6 +152,12 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
     )
 
 
+def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
+    """Return the names of the backups whose data the last backup of the same etcd cluster may lack."""
+    groups = ([backup for backup in backups if backup.cluster_id == cluster_id] for cluster_id in cluster_ids)
+    return frozenset(backup.name for group in groups for backup in compare_backups(group).held)
+
+
 def describe_backups(backups: Iterable[Contents]) -> str:
     """List backups with the facts that a user needs to choose one."""
     return ", ".join(

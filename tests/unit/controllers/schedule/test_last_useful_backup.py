@@ -467,3 +467,17 @@ def test_chosen_restore_keeps_the_best_backup_that_was_held() -> None:
     world.switch_data("e2", "e1/replaced", f"other.1.e2.{time}/source", f"e2.{time}/accepted")
     world.run(60, 60, 60)
     assert (world.retained_keys(), world.is_paused()) == ([900, 50, 60], False)
+
+
+@pytest.mark.parametrize("choices", [1, 2])
+def test_chosen_restore_keeps_a_held_backup_whose_keys_were_replaced(choices: int) -> None:
+    world = Scheduled()
+    run_with_keys(world, 900, range(900))
+    run_with_keys(world, 2000, range(1000, 1850))
+    assert world.is_paused()
+    for number in range(2, 2 + choices):
+        time, child = int(world.at.timestamp()) + 60, f"e{number}"
+        entries = (f"{world.cluster_id}/replaced", f"other{number}.1.{child}.{time}/source", f"{child}.{time}/accepted")
+        world.switch_data(child, *world.history, *entries)
+        world.run(60, 60)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 850, *[60] * choices], False)

@@ -14,7 +14,7 @@ from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.restore_history import acceptances, forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.backup.succession import Contents, Succession, compare_backups
+from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
 from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -255,7 +255,7 @@ class Observation:
             # After a restore of a held backup, those that lacked its data must still not cause it to expire.
             deficient=succession.deficient | (whole.deficient - later),
             # Whoever restores other data may not know that a backup was held.
-            references=succession.references | {backup.name for backup in whole.held},
+            references=succession.references | find_held_within(series, {item.cluster_id for item in whole.held}),
         )
 
     def _restored_backup(
