@@ -48,8 +48,8 @@ def recover_quorum(
     # The confirmation applies only to the quorum loss that was shown to the user.
     if _open_loss(changes.get_active_cluster(kubectl, name)).id != loss.id:
         raise CommandError(
-            "Nothing was changed, because the quorum was lost again, or an earlier request has ended. "
-            "Check the status, then run the command again."
+            "Nothing was changed, because the quorum was lost again, an earlier request has ended, or the operator "
+            "has restarted. Check the status, then run the command again."
         )
 
     acceptance = loss.id if accept_data_loss else None

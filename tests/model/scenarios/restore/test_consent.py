@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import CLUSTER_RECORD, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.runtime.controller import Key
 from model.scenarios.builders import condition, run_until
@@ -395,6 +395,18 @@ def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick
     world.tick()
     world.operator.restart()
     run(world, 3)
+    assert_only_a_new_confirmation_recovers(world, request)
+
+
+def test_operator_that_starts_while_blocked_does_not_adopt_the_id_of_a_loss() -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    request = world.recovery_request("a-2", accept_data_loss=True)
+    record = (world.store.get("ConfigMap", "a-config") or {})["metadata"]["annotations"][CLUSTER_RECORD]
+    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: "{"}}})
+    world.operator.restart()
+    run(world, 3)
+    assert world.has_condition_reason("RecordUnreadable")
+    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: record}}})
     assert_only_a_new_confirmation_recovers(world, request)
 
 
