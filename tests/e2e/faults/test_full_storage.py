@@ -61,6 +61,9 @@ class LoopVolumes:
         metadata = {"name": f"{namespace}-{member}"}
         self.etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
 
+    def fill(self, member: str) -> None:
+        self.run(member, "cat /dev/zero > $1/ballast || true")
+
     def expand(self, member: str) -> None:
         """Wait for the claim to request the larger size, then grow the file system and report the new capacity."""
         cluster, size = self.etcd.cluster, {"storage": f"{LARGE_MIB}Mi"}
@@ -129,7 +132,7 @@ def expand_and_verify(etcd: Etcd, volumes: LoopVolumes, keys: list[str]) -> None
 def test_member_with_full_volume_is_kept_and_recovers_after_expansion(etcd: Etcd, loop_volumes: LoopVolumes) -> None:
     before = identity(etcd)
     follower = next(member for member in MEMBERS if member != etcd.status()["leader"])
-    loop_volumes.run(follower, "cat /dev/zero > $1/ballast || true")
+    loop_volumes.fill(follower)
     keys = write(etcd, 40)
     assert len(keys) == 40
 
@@ -155,7 +158,7 @@ def test_quorum_returns_when_full_volumes_are_expanded(etcd: Etcd, loop_volumes:
     keys = write(etcd, 5)
     # Writes alone can fill the leader's volume first. They end there, and the followers keep a quorum.
     for follower in set(MEMBERS) - {etcd.status()["leader"]}:
-        loop_volumes.run(follower, "cat /dev/zero > $1/ballast || true")
+        loop_volumes.fill(follower)
     keys += write(etcd, 100)
     etcd.wait_condition("QuorumLost", "is full", "The quorum returns with all data", timeout=60)
     expand_and_verify(etcd, loop_volumes, keys)

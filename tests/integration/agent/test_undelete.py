@@ -13,6 +13,7 @@ import pytest
 
 from etcd_operator.agent.catalog.selection import select_point
 from etcd_operator.agent.keyspace import restore
+from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.keyspace.layout import KeyLayout
@@ -241,14 +242,19 @@ async def test_volume_returns_only_if_its_claim_did(lab: Lab, guest: Guest, take
         )
 
 
+async def back_up_and_begin_deletion(lab: Lab, guest: Guest) -> tuple[BackupManifest, int]:
+    """Return a base, and the later revision at which the namespace shop began to terminate. A recorder must run."""
+    await lab.wait_until_stored(await lab.put(b"/marker"))
+    base = await lab.back_up()
+    guest.apply("ConfigMap", "settings")
+    guest.kubectl("delete", "namespace/shop", "--wait=false")
+    return base, int(guest.kubectl("get", "namespace/shop", "-o", "jsonpath={.metadata.resourceVersion}"))
+
+
 @pytest.mark.merge
 async def test_recording_shows_the_revision_before_the_deletion(lab: Lab, guest: Guest) -> None:
     async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"/marker"))
-        base = await lab.back_up()
-        guest.apply("ConfigMap", "settings")
-        guest.kubectl("delete", "namespace/shop", "--wait=false")
-        began = int(guest.kubectl("get", "namespace/shop", "-o", "jsonpath={.metadata.resourceVersion}"))
+        base, began = await back_up_and_begin_deletion(lab, guest)
         await lab.wait_until_stored(began)
         guest.kubectl("label", "namespace/shop", "stuck=true")
         namespace = json.loads(guest.kubectl("get", "namespace/shop", "-o", "json"))
@@ -268,11 +274,7 @@ async def test_recording_shows_the_revision_before_the_deletion(lab: Lab, guest:
 @pytest.mark.slow
 async def test_deletion_that_ended_while_no_recorder_ran_is_found(lab: Lab, guest: Guest) -> None:
     async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"/marker"))
-        base = await lab.back_up()
-        guest.apply("ConfigMap", "settings")
-        guest.kubectl("delete", "namespace/shop", "--wait=false")
-        began = int(guest.kubectl("get", "namespace/shop", "-o", "jsonpath={.metadata.resourceVersion}"))
+        base, began = await back_up_and_begin_deletion(lab, guest)
         await lab.wait_until_stored(await lab.put(b"/marker"))
     await lab.put(b"/marker")  # The recorder stores the first revision that it catches up on by itself.
     guest.kubectl("label", "namespace/shop", "stuck=true")
