@@ -2474,7 +2474,7 @@ spec:
                       description: |-
                         Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
-                        An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request ends, and the ID changes.
+                        An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request ends, and the ID changes. A request for a paused cluster ends at once.
                       type: string
                       maxLength: 64
                     acceptDataLoss:

@@ -5264,7 +5264,7 @@ spec:
 
 
                       An ID works once. If the recovery has not started within 10 minutes, or before the operator
-                      restarts, the request ends, and the ID changes.'
+                      restarts, the request ends, and the ID changes. A request for a paused cluster ends at once.'
                     maxLength: 64
                     type: string
                   forceFrom:

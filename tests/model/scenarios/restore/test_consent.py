@@ -333,17 +333,32 @@ def test_rejected_recovery_does_not_start_when_the_obstacle_disappears_later() -
     assert_only_a_new_confirmation_recovers(world, request)
 
 
-@pytest.mark.parametrize("obstacle", ["restart", "hang", "pause"])
+@pytest.mark.parametrize("obstacle", ["restart", "hang"])
 def test_recovery_that_the_operator_could_not_start_does_not_run_later(obstacle: str) -> None:
     world = recovery.cluster_without_quorum(recovery.lose_volumes)
     request = world.recovery_request("a-2", accept_data_loss=True)
-    world.apply(recovery.spec(**request).model_copy(update={"paused": obstacle == "pause"}))
-    if obstacle == "pause":
-        run(world, 3, seconds=240)
-    else:
-        world.tick(720)
+    world.apply(recovery.spec(**request))
+    world.tick(720)
     if obstacle == "restart":
         world.operator.restart()
+    assert_only_a_new_confirmation_recovers(world, request)
+
+
+@pytest.mark.parametrize("pause", ["before the request", "with the request", "after the record"])
+def test_resuming_a_cluster_does_not_start_a_recovery(pause: str) -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_volumes)
+    if pause == "before the request":
+        world.apply(recovery.spec().model_copy(update={"paused": True}))
+        run(world, 3)
+    request = world.recovery_request("a-2", accept_data_loss=True)
+    if pause == "after the record":
+        world.apply(recovery.spec(**request))
+        world.reconcile({1: "fail after"})
+        assert world.recovery()
+    world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
+    run(world, 3)
+    world.apply(recovery.spec(**request))
+    run(world, 3)
     assert_only_a_new_confirmation_recovers(world, request)
 
 
@@ -380,8 +395,9 @@ def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
     request = world.recovery_request("a-2", accept_data_loss=True)
     if stage == "seen":
-        world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
+        world.apply(recovery.spec(**world.recovery_request("a-2")))
         run(world, 2)
+        assert "expiresAt" in (world.cluster or {})["status"]["quorumLost"]
     if stage != "unsent":
         world.apply(recovery.spec(**request))
     if stage == "recorded":

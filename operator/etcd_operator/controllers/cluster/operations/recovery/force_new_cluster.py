@@ -97,8 +97,9 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         command = f"kubectl etcd recover {metadata.name} -n {metadata.namespace} --member {source}"
         return (
             f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. The ID "
-            "changes with each loss, when a request expires or is withdrawn, and when the operator restarts. If this "
-            f"loss is permanent, run '{command}', or set {CONFIRM_FIELD} to {loss.id}."
+            "changes with each loss, and when the operator restarts. It also changes when a request expires, is "
+            f"withdrawn, or finds the cluster paused. If this loss is permanent, run '{command}', or set "
+            f"{CONFIRM_FIELD} to {loss.id}."
         )
     if state.membership.quorum is Quorum.UNKNOWN:
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."

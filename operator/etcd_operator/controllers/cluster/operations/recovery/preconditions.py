@@ -76,7 +76,8 @@ def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
     if not observed.cluster.spec.recovery.confirms(loss.id):
         return _with_new_id(state, loss) if loss.expires_at else loss
     expires_at = loss.expires_at or requested_at + REQUEST_TIMEOUT
-    if observed.at >= expires_at:
+    # Whoever resumes a paused cluster does not expect to lose data.
+    if observed.at >= expires_at or observed.cluster.spec.paused:
         return _with_new_id(state, loss)
     return loss.model_copy(update={"expires_at": expires_at})
 
@@ -157,15 +158,15 @@ def is_recovery_canceled(state: ClusterState) -> bool:
 def is_recovery_withdrawn(state: ClusterState, recovery: Recovery) -> bool:
     """Whether the user has withdrawn the request while that still cancels the recovery.
 
-    A restart of the operator before the members began to stop counts as a withdrawal, because they kept running.
+    A pause or a restart of the operator counts as a withdrawal until the members begin to stop.
     The cancellation replaces the ID in the status before it removes the recovery record, so that the ID works once.
     """
     if recovery.phase != "Stopping" or recovery.irreversible:
         return False
-    has_restarted = earliest_confirmation(recovery.confirmed_id, state.observed.unconfirmed) is None
-    if has_restarted and state.observed.objects.replicas(state.applied.names) != 0:
-        return True
     cluster = state.observed.cluster
+    has_restarted = earliest_confirmation(recovery.confirmed_id, state.observed.unconfirmed) is None
+    if (has_restarted or cluster.spec.paused) and state.observed.objects.replicas(state.applied.names) != 0:
+        return True
     has_new_id = cluster.status.quorum_lost is not None and cluster.status.quorum_lost.id != recovery.confirmed_id
     is_from_earlier_object = not is_issued_for(cluster.metadata, recovery.confirmed_id)
     return has_new_id or is_from_earlier_object or not cluster.spec.recovery.confirms(recovery.confirmed_id)
