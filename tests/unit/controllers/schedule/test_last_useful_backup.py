@@ -481,3 +481,27 @@ def test_chosen_restore_keeps_a_held_backup_whose_keys_were_replaced(choices: in
         world.switch_data(child, *world.history, *entries)
         world.run(60, 60)
     assert (world.retained_keys(), world.is_paused()) == ([900, 850, *[60] * choices], False)
+
+
+@pytest.mark.parametrize("history", [("e1/replaced",), ()], ids=["recovered", "recreated"])
+def test_chosen_restore_keeps_a_backup_that_was_held_against_another_cluster_id(history: tuple[str, ...]) -> None:
+    world = Scheduled()
+    world.run(900, 600)
+    world.switch_data("e2", *history)
+    world.run(400 if history else 50)
+    assert world.is_paused()
+    time = int(world.at.timestamp()) + 60
+    world.switch_data("e3", *history, "e2/replaced", f"other.1.e3.{time}/source", f"e3.{time}/accepted")
+    world.run(60, 60, 60)
+    assert 900 in world.retained_keys()
+
+
+def test_chosen_restore_keeps_an_unverified_backup_that_was_held() -> None:
+    world = Scheduled()
+    world.run(900, verified="None")
+    world.switch_data("e2", "e1/replaced")
+    world.run(0, 0)
+    time = int(world.at.timestamp()) + 60
+    world.switch_data("e3", *world.history, "e2/replaced", f"other.1.e3.{time}/source", f"e3.{time}/accepted")
+    world.run(60, 60, 60)
+    assert 900 in world.retained_keys()

@@ -250,12 +250,14 @@ class Observation:
         chosen = [contents for contents in series if contents.name in later]
         restored = self._restored_backup(series, chosen, accepted_at)
         succession = compare_backups([restored, *chosen], are_related=True) if restored else compare_backups(chosen)
+        # Compared with unrelated data, a refilled cluster's last backup looks as good as the one before its wipe.
+        held = {item.name for item in whole.held} | find_held_within(series, {item.cluster_id for item in whole.held})
         return replace(
             succession,
             # After a restore of a held backup, those that lacked its data must still not cause it to expire.
             deficient=succession.deficient | (whole.deficient - later),
             # Whoever restores other data may not know that a backup was held.
-            references=succession.references | find_held_within(series, {item.cluster_id for item in whole.held}),
+            references=succession.references | held,
         )
 
     def _restored_backup(
