@@ -51,10 +51,11 @@ from etcd_operator.controllers.cluster.operations.order import decide, derive_st
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import is_live_read_due
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
+from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
 from etcd_operator.controllers.cluster.status.expected_outages import has_had_clients
-from etcd_operator.core.confirmation import Unconfirmed, earliest_confirmation
+from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe
 from etcd_operator.core.kube.conditions import as_json
@@ -421,12 +422,11 @@ class EtcdClusterController(BaseController[ClusterMemory]):
             # The step just wrote status.bootstrap. The next reconcile updates the rest.
             return inventory.cluster.status
         new = self._build_status(current)
-        loss, reported_loss = new.quorum_lost, inventory.cluster.status.quorum_lost
-        if loss and not inventory.cluster.spec.recovery.confirms(loss.id):
-            # A blocked cluster keeps the ID in its status, which may be from an earlier process.
-            is_new = reported_loss is None or reported_loss.id != loss.id
-            if is_new or earliest_confirmation(loss.id, memory.unconfirmed):
-                memory.unconfirmed = Unconfirmed(id=loss.id, at=current.state.observed.at)
+        if new.quorum_lost is None or current.state.is_blocked(Scope.EVERYTHING):
+            # The ID can outlast its loss in the status, if this write fails or the block freezes the field.
+            memory.unconfirmed = None
+        elif not inventory.cluster.spec.recovery.confirms(new.quorum_lost.id):
+            memory.unconfirmed = Unconfirmed(id=new.quorum_lost.id, at=current.state.observed.at)
         started_at = self._clock.monotonic()
         is_due = self._is_status_due(current, new)
         events = events_for_status_change(inventory.cluster.status, new)

@@ -172,7 +172,9 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
     if state.is_blocked(Scope.DATA_OPERATIONS):
         frozen += ["restore", "restore_history", "recovery"]
     if state.is_blocked(Scope.EVERYTHING):
-        frozen += ["bootstrap", "cluster_id", "endpoints", "quorum_lost"]
+        frozen += ["bootstrap", "cluster_id", "endpoints"]
+        if state.membership.quorum is not Quorum.HEALTHY:
+            frozen.append("quorum_lost")
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
 
 
