@@ -90,6 +90,19 @@ class Observation:
         return self.request is None and self.progress is None and self.id not in self.history
 
     @property
+    def awaits_rollback_submission(self) -> bool:
+        """Whether the user asks to undo a restore that has ended, and the EtcdCluster has not received that.
+
+        A migration decides by itself, and its rollback must wait for the cluster.
+        """
+        status = self.restore.status
+        if not self.restore.spec.rollback or self.restore.is_for_migration:
+            return False
+        if status.phase == "RollingBack" or (self.request and self.request.rollback):
+            return False
+        return status.completed_at is not None or status.phase == "Failed"
+
+    @property
     def requested_cluster_id(self) -> str | None:
         """The ID of the data that the EtcdCluster had when this restore was requested, or None if it had none.
 

@@ -1,5 +1,7 @@
 """Computes the status of an EtcdRestore from one observation and the problem that blocks it, if any."""
 
+from datetime import datetime
+
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus, RestoreSource
@@ -58,7 +60,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         cluster=observed.cluster_name,
         cluster_id=observed.requested_cluster_id,
         for_migration=observed.restore.is_for_migration or None,
-        expires_at=observed.expires_at if _can_expire(observed, phase) else None,
+        expires_at=_expires_at(observed, phase, reason),
         backup=source.location.stored_name if source else None,
         source=source,
         safety_snapshot=snapshot,
@@ -69,11 +71,13 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
     )
 
 
-def _can_expire(observed: Observation, phase: str) -> bool:
-    """Whether the status has an expiry. A rollback keeps it until the field is unset, so that it is not renewed."""
-    if observed.restore.spec.rollback:
-        return phase != "Skipped"
-    return phase in ("Pending", "Snapshotting", "Staging", "Stopping")
+def _expires_at(observed: Observation, phase: str, reason: str) -> datetime | None:
+    """Return `status.expiresAt`. A rollback keeps it until the field is unset, so that it is not renewed."""
+    if not observed.restore.spec.rollback:
+        return observed.expires_at if phase in ("Pending", "Snapshotting", "Staging", "Stopping") else None
+    if observed.expires_at and reason == RestoreReason.CANNOT_ROLL_BACK:
+        return min(observed.expires_at, observed.at)  # Any later change of the spec submits the request again.
+    return observed.expires_at if phase != "Skipped" else None
 
 
 def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
@@ -123,7 +127,7 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
         return previous.phase
     if problem.reason != RestoreReason.CANNOT_ROLL_BACK:
         return _PHASE_BY_REASON.get(problem.reason, "Pending")
-    if observed.progress and observed.progress.cluster_id:
+    if observed.progress and observed.progress.cluster_id and observed.progress.phase != "Completed":
         return "Failed"  # The members have already switched back, so the restored data is no longer served.
     # Return to the phase from before the rollback request, which may have changed it to Pending or RollingBack.
     # Otherwise the restore would never finish, and its request would block all other restores.

@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
+from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.kube.names import CLUSTER_RECORD, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.runtime.controller import Key
@@ -270,6 +271,7 @@ def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str
     cluster_id = world.cluster_id
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     if obstacle == "paused":
+        reconcile_restores(world)
         world.apply(spec(members=1, paused=True))
         run(world, 3)
     else:
@@ -285,6 +287,29 @@ def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str
     run(world, 1)
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    run(world)
+    assert status(world)["phase"] == "RolledBack"
+
+
+@pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": {"enabled": True}}])
+def test_resuming_a_cluster_does_not_start_a_rollback(world: World, stopped: Manifest) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Completed")
+    cluster_id = world.cluster_id
+    world.apply(spec(members=1, **stopped))
+    run(world, 10)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    run(world, 3)
+    assert (status(world)["phase"], reason(world)) == ("Completed", "CannotRollBack")
+    world.apply(spec(members=1))
+    run(world, 20)
+    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
+    run(world, 20)
+    assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "CannotRollBack")
+
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    run(world, 1)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     run(world)
     assert status(world)["phase"] == "RolledBack"
 
@@ -423,6 +448,28 @@ def test_operator_that_starts_while_blocked_does_not_adopt_the_id_of_a_loss() ->
     run(world, 3)
     assert world.has_condition_reason("RecordUnreadable")
     world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: record}}})
+    assert_only_a_new_confirmation_recovers(world, request)
+
+
+@pytest.mark.parametrize("obstacle", ["unreadable record", "rejected status"])
+def test_id_that_stayed_in_the_status_does_not_apply_to_a_later_outage(obstacle: str) -> None:
+    world = recovery.cluster_without_quorum(recovery.lose_nodes)
+    request = world.recovery_request("a-2", accept_data_loss=True)
+    record = (world.store.get("ConfigMap", "a-config") or {})["metadata"]["annotations"][CLUSTER_RECORD]
+    if obstacle == "unreadable record":
+        world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: "{"}}})
+    else:
+        world.operator.kube.denied["apply status"] = Forbidden(status=403, reason="Forbidden", message="denied")
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world, 10, seconds=360)
+    assert world.write()
+    if obstacle == "unreadable record":
+        assert "quorumLost" not in (world.cluster or {})["status"]
+    recovery.lose_nodes(world)
+    run(world, 5, seconds=10)
+    world.operator.kube.denied.clear()
+    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: record}}})
+    run(world, 5, seconds=60)
     assert_only_a_new_confirmation_recovers(world, request)
 
 

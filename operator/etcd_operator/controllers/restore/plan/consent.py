@@ -66,15 +66,24 @@ def _has_other_data(observed: Observation, cluster: EtcdCluster) -> bool:
 
 
 def check_cluster_active(observed: Observation) -> Problem | None:
-    """End a restore of a paused or hibernated cluster. Whoever resumes the cluster does not expect to lose its data."""
+    """End a restore or rollback of a paused or hibernated cluster. Whoever resumes it does not expect to lose data."""
     cluster = observed.cluster
-    if cluster is None or not cluster.status.bootstrap or not observed.awaits_submission:
+    if cluster is None or not cluster.status.bootstrap:
         return None
     is_hibernated = cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation
     if not is_hibernated and not cluster.spec.paused:
         return None
-    message = (
-        f"The restore changed no data, because EtcdCluster {observed.cluster_name} is "
-        f"{'hibernated' if is_hibernated else 'paused'}. Resume it, then create an EtcdRestore with a different name."
-    )
-    return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)
+    cause = f"EtcdCluster {observed.cluster_name} is {'hibernated' if is_hibernated else 'paused'}"
+    if observed.awaits_rollback_submission:
+        message = (
+            f"The rollback changed no data, because {cause}. Resume it. Then set spec.rollback to false, wait for the "
+            "status, and set it to true."
+        )
+        return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
+    if observed.awaits_submission:
+        message = (
+            f"The restore changed no data, because {cause}. Resume it, then create an EtcdRestore with a different "
+            "name."
+        )
+        return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)
+    return None
