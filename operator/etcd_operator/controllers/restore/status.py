@@ -76,7 +76,8 @@ def _expires_at(observed: Observation, phase: str, reason: str) -> datetime | No
     if not observed.restore.spec.rollback:
         return observed.expires_at if phase in ("Pending", "Snapshotting", "Staging", "Stopping") else None
     if observed.expires_at and reason == RestoreReason.CANNOT_ROLL_BACK:
-        return min(observed.expires_at, observed.at)  # Any later change of the spec submits the request again.
+        # A rejected rollback expires now. Otherwise, any later change of the spec could start it.
+        return min(observed.expires_at, observed.at)
     return observed.expires_at if phase != "Skipped" else None
 
 

@@ -375,16 +375,19 @@ def test_resuming_a_cluster_does_not_start_a_recovery(pause: str) -> None:
     if pause == "before the request":
         world.apply(recovery.spec().model_copy(update={"paused": True}))
         run(world, 3)
-    request = world.recovery_request("a-2", accept_data_loss=True)
     if pause == "after the record":
-        world.apply(recovery.spec(**request))
+        world.apply(recovery.spec(**world.recovery_request("a-2", accept_data_loss=True)))
         world.reconcile({1: "fail after"})
         assert world.recovery()
-    world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
-    run(world, 3)
+    for _ in range(2):  # The second time, the user confirms the ID that replaced the first one.
+        request = world.recovery_request("a-2", accept_data_loss=True)
+        world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
+        run(world, 3)
+    message = condition(world, "Ready")["message"]
     world.apply(recovery.spec(**request))
     run(world, 3)
     assert_only_a_new_confirmation_recovers(world, request)
+    assert "Resume the cluster, then request the recovery again." in message
 
 
 @pytest.mark.parametrize("has_started", [False, True])

@@ -5,6 +5,7 @@ from dataclasses import replace
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import ClusterPhase
 from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import is_request_void_while_paused
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.proxies import is_proxy_rolled_out
@@ -51,7 +52,10 @@ def summarize_cluster(
         phase, cause = _summarize_available(state, reports, progressing, degraded)
     else:
         phase, cause = _summarize_outage(available, progressing, degraded)
-    if phase == "QuorumLost" and state.applied.is_recovering and _is_blocked(progressing):
+    if phase == "QuorumLost" and is_request_void_while_paused(state):
+        note = "A pause ends the request in spec.recovery. Resume the cluster, then request the recovery again."
+        cause = replace(cause, message=sentences(cause.message, note))
+    elif phase == "QuorumLost" and state.applied.is_recovering and _is_blocked(progressing):
         cause = replace(cause, message=sentences("The quorum recovery is blocked.", progressing.message))
     elif phase == "QuorumLost" and state.observed.cluster.spec.recovery.force_from and _is_blocked(progressing):
         cause = replace(cause, message=sentences(cause.message, "The quorum recovery is blocked.", progressing.message))

@@ -22,6 +22,7 @@ from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
+from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
 from etcd_operator.core.confirmation import earliest_confirmation, is_issued_for, new_confirmation_id
 from etcd_operator.core.etcd.model import MemberReport
@@ -61,9 +62,12 @@ def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
     recovery = state.applied.recovery
     if recovery is None or not recovery.active:
         return _with_current_request(state, reported_loss)
-    if is_recovery_withdrawn(state, recovery) and reported_loss.id == recovery.confirmed_id:
+    if not is_recovery_withdrawn(state, recovery):
+        return reported_loss
+    if reported_loss.id == recovery.confirmed_id:
         return _with_new_id(state, reported_loss)
-    return reported_loss
+    # The record of a withdrawn recovery stays while the cluster is paused, and the user may send another request.
+    return _with_current_request(state, reported_loss) if state.observed.cluster.spec.paused else reported_loss
 
 
 def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
@@ -93,7 +97,7 @@ def _new_id(state: ClusterState) -> str:
 def is_live_read_due(state: ClusterState) -> bool:
     """Whether the operator must see again that there is no request, so that a later one gets its full time limit."""
     observed, loss = state.observed, unresolved_quorum_loss(state)
-    if loss is None or observed.cluster.spec.recovery.confirms(loss.id):
+    if loss is None or observed.cluster.spec.recovery.confirms(loss.id) or state.is_blocked(Scope.EVERYTHING):
         return False
     read_at = earliest_confirmation(loss.id, observed.unconfirmed)
     return read_at is None or observed.at - read_at >= LIVE_READ_INTERVAL
@@ -170,6 +174,14 @@ def is_recovery_withdrawn(state: ClusterState, recovery: Recovery) -> bool:
     has_new_id = cluster.status.quorum_lost is not None and cluster.status.quorum_lost.id != recovery.confirmed_id
     is_from_earlier_object = not is_issued_for(cluster.metadata, recovery.confirmed_id)
     return has_new_id or is_from_earlier_object or not cluster.spec.recovery.confirms(recovery.confirmed_id)
+
+
+def is_request_void_while_paused(state: ClusterState) -> bool:
+    """Whether spec.recovery names a member, but resuming the paused cluster would start or continue no recovery."""
+    spec, recovery = state.observed.cluster.spec, state.applied.recovery
+    if not spec.paused or not spec.recovery.force_from:
+        return False
+    return recovery is None or not recovery.active or is_recovery_withdrawn(state, recovery)
 
 
 def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
