@@ -997,7 +997,8 @@ spec:
                     - type: integer
                     - type: string
                 completedAt:
-                  description: Time when the cluster started to serve the restored data.
+                  description: Time when the restore completed. Clients can write to the restored data shortly before
+                    that.
                   type: string
                   format: date-time
                   maxLength: 64

@@ -9530,7 +9530,8 @@ spec:
                 maxLength: 512
                 type: string
               completedAt:
-                description: Time when the cluster started to serve the restored data.
+                description: Time when the restore completed. Clients can write to the restored data shortly before
+                  that.
                 format: date-time
                 maxLength: 64
                 type: string

@@ -150,7 +150,7 @@ class EtcdRestoreStatus(ResourceStatus):
     size: Quantity | None = None
     """Uncompressed size of the snapshot."""
     completed_at: Time | None = None
-    """Time when the cluster started to serve the restored data."""
+    """Time when the restore completed. Clients can write to the restored data shortly before that."""
     rollback: Literal["Rejected", "Skipped"] | None = None
     """Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous data. Skipped: this object
     was recreated with that field set.

@@ -17,6 +17,7 @@ from etcd_operator.core.catalog.selection import Point
 from etcd_operator.core.kube.names import OLD_DATA
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim
+from etcd_operator.core.problem import sentences
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.backups import taken_at
 from kubectl_etcd.model.formats import moment
@@ -119,10 +120,11 @@ def _safety_snapshot(is_enabled: bool) -> str:
 
 def of_rollback(restore: EtcdRestore, now: datetime) -> list[str]:
     completed_at = restore.status.completed_at
-    start = moment(completed_at, now) if completed_at else "the switch to the restored data"
+    # A quorum serves clients before all members have started, which is when the restore completes.
+    start = f"Clients could use it from shortly before {moment(completed_at, now)}." if completed_at else None
     return [
         f"The cluster returns to the data that it had before EtcdRestore {restore.metadata.name}.",
-        f"All writes after {start} are lost.",
+        sentences("All writes to the restored data are lost.", start),
         _OUTAGE,
     ]
 

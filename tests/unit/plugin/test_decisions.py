@@ -79,6 +79,16 @@ def test_explicit_endpoints_replace_the_default() -> None:
     assert [word for word in command if "endpoints" in word] == ["--endpoints=x"]
 
 
+def test_rollback_confirmation_includes_the_writes_before_the_restore_completed() -> None:
+    completed = restore("Completed")
+    status = completed.status.model_copy(update={"completed_at": NOW - timedelta(seconds=60)})
+    lines = consequences.of_rollback(completed.model_copy(update={"status": status}), NOW)
+    assert (
+        "All writes to the restored data are lost. Clients could use it from shortly before "
+        "2030-01-01 11:59:00 UTC (60s ago)."
+    ) in lines
+
+
 def test_restore_confirmation_shows_the_loss_and_the_risks() -> None:
     lines = consequences.of_data(cluster(), BY_REFERENCE, backup("b", of="z", warning="Corrupt"), NOW)
     text = " ".join([*lines, *consequences.of_replacing_data(safety_snapshot=False)])

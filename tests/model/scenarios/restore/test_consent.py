@@ -263,20 +263,8 @@ def test_restore_does_not_overwrite_the_result_of_a_quorum_recovery() -> None:
 # --- Rollback
 
 
-@pytest.mark.parametrize("obstacle", ["paused", "operator down"])
-def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world, until=lambda: status(world).get("phase") == "Completed")
-    run(world, 2, seconds=3600)
-    cluster_id = world.cluster_id
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    if obstacle == "paused":
-        reconcile_restores(world)
-        world.apply(spec(members=1, paused=True))
-        run(world, 3)
-    else:
-        set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
-    world.tick(DAY_SECONDS)
+def assert_only_a_new_request_rolls_back(world: World, cluster_id: str | None) -> None:
+    """Resume the cluster and edit another field of the restore, neither of which may change the data."""
     world.apply(spec(members=1))
     run(world, 20)
     world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
@@ -291,6 +279,23 @@ def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str
     assert status(world)["phase"] == "RolledBack"
 
 
+@pytest.mark.parametrize("obstacle", ["paused", "operator down"])
+def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Completed")
+    run(world, 2, seconds=3600)
+    cluster_id = world.cluster_id
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    if obstacle == "paused":
+        reconcile_restores(world)
+        world.apply(spec(members=1, paused=True))
+        run(world, 3)
+    else:
+        set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    world.tick(DAY_SECONDS)
+    assert_only_a_new_request_rolls_back(world, cluster_id)
+
+
 @pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": {"enabled": True}}])
 def test_resuming_a_cluster_does_not_start_a_rollback(world: World, stopped: Manifest) -> None:
     world.store.create(restore_manifest("one"))
@@ -301,17 +306,7 @@ def test_resuming_a_cluster_does_not_start_a_rollback(world: World, stopped: Man
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     run(world, 3)
     assert (status(world)["phase"], reason(world)) == ("Completed", "CannotRollBack")
-    world.apply(spec(members=1))
-    run(world, 20)
-    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
-    run(world, 20)
-    assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "CannotRollBack")
-
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
-    run(world, 1)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    run(world)
-    assert status(world)["phase"] == "RolledBack"
+    assert_only_a_new_request_rolls_back(world, cluster_id)
 
 
 def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: World) -> None:
