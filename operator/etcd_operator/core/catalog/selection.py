@@ -278,11 +278,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     timelines = Timelines.of(catalog, query.cluster)
     heads = timelines.heads()
     if len(heads) > 1:
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            f"The store has {len(heads)} histories, and none continues another. Choose one.",
-            describe_histories(catalog, query, heads),
-        )
+        return _refuse_several_heads(catalog, query, timelines, heads)
     ancestry = timelines.ancestry(heads[0]) if heads else []
     point = _last_point(catalog, ancestry)
     if point is None:
@@ -311,6 +307,31 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             *(_describe_point(candidate, query) for candidate in candidates),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
+
+
+def _refuse_several_heads(catalog: Catalog, query: Query, timelines: Timelines, heads: Sequence[Timeline]) -> Failed:
+    """Only a backup says which timeline a head continues, so one that has only segments is not called unrelated."""
+    recorded = (head for head in heads if has_recorded_writes(catalog.recording, head.name))
+    without_base = [head for head in recorded if not last_candidate(catalog, timelines, head).name]
+    if not without_base:
+        cause = f"The store has {len(heads)} histories, and none continues another. Choose one."
+        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, describe_histories(catalog, query, heads))
+    choices = describe_histories(catalog, query, [head for head in heads if head not in without_base])
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        _describe_missing_base(without_base),
+        f"The following points lack these writes. Choose one. {choices}" if choices else "",
+    )
+
+
+def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
+    """Name the recorded writes that any choice gives up, and how to save them."""
+    cluster_ids = list_names([timeline.cluster_id for timeline in timelines], limit=MAX_CANDIDATES)
+    last_time = timestamp(max(timeline.last_time for timeline in timelines))
+    return (
+        f"Cannot restore the writes of cluster ID {cluster_ids}, which were recorded until {last_time}, because they "
+        "have no usable backup to start from. If volumes with these writes still exist, back them up first."
+    )
 
 
 def _check_planned_restore(
@@ -383,8 +404,10 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
         recording, timeline = catalog.recording, ancestor.timeline.name
         is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
         if ancestor.limit(recording.last_revision(timeline)) > reached and not is_unwritten:
-            cause = "segments before it are missing or invalid" if has_point else "its segments have no usable backup"
-            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore the latest revision, because {cause}.")
+            if not has_point:
+                return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
+            cause = "Cannot restore the latest revision, because segments before it are missing or invalid."
+            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause)
         if has_point:
             break
     return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)

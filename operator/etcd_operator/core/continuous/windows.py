@@ -8,6 +8,7 @@ from typing import Self
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.segments import Recording, from_milliseconds, timeline_of
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
+from etcd_operator.core.problem import sentences
 
 _SECOND = timedelta(seconds=1)
 
@@ -105,15 +106,28 @@ def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording
         windows = find_windows(bases, recording)
         earlier = max((window.end for window in windows if window.end < time), default=None)
         later = min((window.start for window in windows if window.start > time), default=None)
-        points = [timestamp(point) for point in (earlier, later) if point]
-    else:
-        revision = target.revision or 0
-        ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
-        lower = max((end for end in ends if end < revision), default=None)
-        higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
-        points = [f"revision {point}" for point in (lower, higher) if point]
+        times = [point for point in (earlier, later) if point]
+        return sentences(_describe_points(list(map(timestamp, times))), _describe_nearer_base(time, bases, times))
+    revision = target.revision or 0
+    ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
+    lower = max((end for end in ends if end < revision), default=None)
+    higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
+    return _describe_points([f"revision {point}" for point in (lower, higher) if point])
+
+
+def _describe_points(points: Sequence[str]) -> str:
     if not points:
         return "No period is recorded yet. Restore a backup by its name."
     if len(points) == 1:
         return f"The nearest restorable point is {points[0]}."
     return f"The nearest restorable points are {' and '.join(points)}."
+
+
+def _describe_nearer_base(time: datetime, bases: Sequence[Base], window_times: Sequence[datetime]) -> str:
+    """Name a backup that is in no window, such as a held one whose segments have expired."""
+    if not window_times:
+        return ""
+    base = min(bases, key=lambda base: abs(base.usable_from - time))
+    if any(abs(point - time) <= abs(base.usable_from - time) for point in window_times):
+        return ""
+    return f"Backup {base.name}, from {timestamp(base.completed_at)}, is nearer. You can restore it by its name."

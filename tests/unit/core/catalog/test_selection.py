@@ -223,10 +223,36 @@ def test_unrelated_data_is_a_candidate(recreated: Any) -> None:
     assert candidates(catalog(*PRODUCTION, *recreated), query("e1")) == [(name_at(60), 300), (name_at(100), 50)]
 
 
-def test_writes_of_a_timeline_without_a_base_are_not_skipped() -> None:
+@pytest.mark.parametrize("schedule", ["", "s"])
+@pytest.mark.parametrize(
+    "cluster",
+    [
+        KnownCluster(key="ns/a"),
+        KnownCluster(key="ns/a", cluster_id="e1"),
+        KnownCluster(key="ns/a", cluster_id="c1", history=forked("a1", 300, "c1", 99, replaced="a1")),
+        KnownCluster(key="ns/a", cluster_id="c1", history=forked("a1", None, "c1", 99, replaced="a1")),
+    ],
+    ids=["lost", "created again", "restored", "recovered"],
+)
+def test_writes_of_a_timeline_without_a_base_are_not_skipped(cluster: KnownCluster, schedule: str) -> None:
     stored = catalog(*PRODUCTION, segments("c1", 9001, 9005, 100, 101))
-    assert candidates(stored) == [(name_at(60), 300)]
-    assert candidates(stored, query("c1", forked("a1", 300, "c1", 99, replaced="a1"))) == [(name_at(60), 300)]
+    asked = Query(cluster=cluster, schedule=schedule)
+    assert candidates(stored, asked) == [(name_at(60), 300)]
+    message = refusal(stored, asked).message
+    assert f"Cannot restore the writes of cluster ID c1, which were recorded until {timestamp(at(101))}" in message
+    assert "continues another" not in message
+
+
+def test_timeline_without_a_base_hides_no_other_history() -> None:
+    stored = catalog(*PRODUCTION, *DRILL, segments("c1", 9001, 9005, 100, 101), segments("c2", 9901, 9905, 102, 103))
+    assert candidates(stored) == [(name_at(61), 9100), (name_at(60), 300)]
+    assert re.search("cluster ID c1.* c2, which", refusal(stored).message)
+
+
+def test_choice_gives_up_the_writes_without_a_base() -> None:
+    history = forked("a1", 300, "c2", 106) + accepted("c2", 105)
+    stored = catalog(*PRODUCTION, segments("c1", 9001, 9005, 100, 101), backup("c2", 107, 9900, history=history))
+    assert point(stored) == (name_at(107), 9900)
 
 
 def test_safety_snapshot_of_a_failed_restore_is_no_history() -> None:

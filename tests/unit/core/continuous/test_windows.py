@@ -92,6 +92,13 @@ def test_gap_needs_a_later_base() -> None:
     assert "revision 10 and revision 25" in choice(Target(revision=22), [base(5, 2), base(25, 45)], stored)
 
 
+def test_refusal_names_a_backup_that_is_nearer_than_any_window() -> None:
+    bases, stored = [base(5, 2), base(15, 25), base(25, 45)], recording(span(1, 10, 0, 10), span(21, 30, 40, 50))
+    assert "Backup b15, from 2026-01-01T00:00:24Z, is nearer" in choice(Target(time=at(28)), bases, stored)
+    for seconds in (1, 12, 43):
+        assert "Backup" not in choice(Target(time=at(seconds)), bases, stored)
+
+
 def test_base_that_may_be_newer_than_the_target_is_not_chosen() -> None:
     bases, stored = [base(5, 2), base(20, 20, latest=24)], recording(span(1, 30, 0, 50))
     assert [choice(Target(revision=revision), bases, stored) for revision in (22, 24)] == ["b5", "b20"]
@@ -114,7 +121,7 @@ def test_target_in_two_timelines_is_ambiguous() -> None:
 
 def test_latest_point_is_refused_while_a_newer_timeline_has_no_base() -> None:
     stored = recording(span(1, 30, 0, 50), span(99, 100, 60, 70, timeline="ns.b"))
-    assert "Cluster ID b, until 2026-01-01T00:01:10Z: no usable backup" in choice(Target(), [base(5, 2)], stored)
+    assert "cluster ID b, which were recorded until 2026-01-01T00:01:10Z" in choice(Target(), [base(5, 2)], stored)
 
 
 @pytest.mark.parametrize(
