@@ -445,6 +445,13 @@ def test_expired_events_neither_pause_retention_nor_refuse_a_restore() -> None:
     assert (world.is_paused(), world.refusal()) == (False, "")
 
 
+def restore_by_choice(world: Scheduled, child: str, parent: str = "other") -> None:
+    """Replace the cluster's data with a point of `parent` that the user has chosen."""
+    time = int(world.at.timestamp()) + 60
+    entries = (f"{world.cluster_id}/replaced", f"{parent}.1.{child}.{time}/source", f"{child}.{time}/accepted")
+    world.switch_data(child, *world.history, *entries)
+
+
 @pytest.mark.parametrize(("keys", "retained", "is_paused"), [(900, [900, 50, 900], False), (0, [900, 50, 0], True)])
 def test_chosen_restore_gives_up_the_other_data_but_not_its_own(
     keys: int, retained: list[int], is_paused: bool
@@ -453,8 +460,7 @@ def test_chosen_restore_gives_up_the_other_data_but_not_its_own(
     world.run(900)
     world.switch_data("e2")
     world.run(50)
-    time = int(world.at.timestamp()) + 60
-    world.switch_data("e3", "e2/replaced", f"e1.1.e3.{time}/source", f"e3.{time}/accepted")
+    restore_by_choice(world, "e3", parent="e1")
     world.run(keys)
     assert (world.retained_keys(), world.is_paused()) == (retained, is_paused)
 
@@ -463,8 +469,7 @@ def test_chosen_restore_keeps_the_best_backup_that_was_held() -> None:
     world = Scheduled()
     world.run(900, 50, 50)
     assert world.is_paused()
-    time = int(world.at.timestamp()) + 60
-    world.switch_data("e2", "e1/replaced", f"other.1.e2.{time}/source", f"e2.{time}/accepted")
+    restore_by_choice(world, "e2")
     world.run(60, 60, 60)
     assert (world.retained_keys(), world.is_paused()) == ([900, 50, 60], False)
 
@@ -476,9 +481,7 @@ def test_chosen_restore_keeps_a_held_backup_whose_keys_were_replaced(choices: in
     run_with_keys(world, 2000, range(1000, 1850))
     assert world.is_paused()
     for number in range(2, 2 + choices):
-        time, child = int(world.at.timestamp()) + 60, f"e{number}"
-        entries = (f"{world.cluster_id}/replaced", f"other{number}.1.{child}.{time}/source", f"{child}.{time}/accepted")
-        world.switch_data(child, *world.history, *entries)
+        restore_by_choice(world, f"e{number}", parent=f"other{number}")
         world.run(60, 60)
     assert (world.retained_keys(), world.is_paused()) == ([900, 850, *[60] * choices], False)
 
@@ -490,8 +493,7 @@ def test_chosen_restore_keeps_a_backup_that_was_held_against_another_cluster_id(
     world.switch_data("e2", *history)
     world.run(400 if history else 50)
     assert world.is_paused()
-    time = int(world.at.timestamp()) + 60
-    world.switch_data("e3", *history, "e2/replaced", f"other.1.e3.{time}/source", f"e3.{time}/accepted")
+    restore_by_choice(world, "e3")
     world.run(60, 60, 60)
     assert 900 in world.retained_keys()
 
@@ -501,7 +503,6 @@ def test_chosen_restore_keeps_an_unverified_backup_that_was_held() -> None:
     world.run(900, verified="None")
     world.switch_data("e2", "e1/replaced")
     world.run(0, 0)
-    time = int(world.at.timestamp()) + 60
-    world.switch_data("e3", *world.history, "e2/replaced", f"other.1.e3.{time}/source", f"e3.{time}/accepted")
+    restore_by_choice(world, "e3")
     world.run(60, 60, 60)
     assert 900 in world.retained_keys()
