@@ -2474,7 +2474,7 @@ spec:
                       description: |-
                         Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
-                        An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request ends, and the ID changes. A request for a paused cluster ends at once.
+                        An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request ends, and the ID changes. You cannot set it while the cluster is paused.
                       type: string
                       maxLength: 64
                     acceptDataLoss:
@@ -4306,6 +4306,12 @@ spec:
                 to 6'
               rule: '!has(self.spec.recovery) || !has(self.spec.recovery.forceFrom) || self.spec.recovery.forceFrom.startsWith(self.metadata.name
                 + ''-'') && size(self.spec.recovery.forceFrom) == size(self.metadata.name) + 2'
+            - fieldPath: .spec.recovery.confirm
+              message: cannot be set while spec.paused is true. Resume the cluster first
+              rule: '!self.spec.paused || !has(self.spec.recovery) || !has(self.spec.recovery.confirm) || !has(oldSelf.status)
+                || !has(oldSelf.status.quorumLost) || self.spec.recovery.confirm != oldSelf.status.quorumLost.id
+                || has(oldSelf.spec.recovery) && has(oldSelf.spec.recovery.confirm) && self.spec.recovery.confirm
+                == oldSelf.spec.recovery.confirm'
             - fieldPath: .spec.bootstrap
               message: cannot name another backup or point after bootstrap. To restore into this cluster, create
                 an EtcdRestore

@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 
 import pytest
 
@@ -20,7 +21,8 @@ from e2e.framework.backups import (
     wait_restore,
     wait_restore_state,
 )
-from e2e.framework.cluster import Etcd, fresh_namespace, kill_operator
+from e2e.framework.cluster import Etcd, fresh_namespace, kill_operator, suspend_operator
+from etcd_operator.core.kube.managed_fields import PROMPT_READ
 
 pytestmark = pytest.mark.slow
 
@@ -60,6 +62,30 @@ def test_restore_rolls_back(shared: Etcd, s3: S3Server, quorum: str) -> None:
     wait_restore_state(shared, name, "RolledBack")
     assert shared.read("greeting") == "new"
     shared.wait_reconciled()
+
+
+@pytest.mark.alone
+def test_requests_from_a_pause_do_not_run_after_an_operator_outage(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create(members=1)
+    request = {"clusterRef": {"name": "a"}, "from": location_of(etcd, s3, back_up_greeting(etcd, s3))}
+    restore(etcd, "first", **request)
+    wait_restore_state(etcd, "first", "Completed")
+    etcd.put("greeting", "after")
+    with suspend_operator(etcd.cluster):
+        etcd.apply(members=1, paused=True)
+        restore(etcd, "first", **request, rollback=True)
+        restore(etcd, "second", **request)
+        etcd.apply(members=1)  # After this, no manager owns spec.paused.
+        time.sleep(PROMPT_READ.total_seconds())
+    assert "may have been paused" in wait_restore_state(etcd, "second", "Failed")["message"]
+    etcd.cluster.wait_for_one(
+        lambda raw: raw["status"].get("rollback") == "Rejected",
+        "etcdrestores",
+        etcd.namespace,
+        "first",
+        what="the rejection of the rollback",
+    )
+    assert etcd.read("greeting") == "after"
 
 
 @pytest.mark.usefixtures("old_etcd_images")

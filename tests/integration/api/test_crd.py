@@ -196,6 +196,23 @@ def test_running_cluster_can_get_a_source_only_for_its_next_rebuild(kubectl: Kub
         assert_rejected(kubectl.patch(name, point), "spec.bootstrap", "create an EtcdRestore")
 
 
+def test_recovery_cannot_be_confirmed_during_a_pause(kubectl: Kubectl, created: ClusterFactory) -> None:
+    name = created()
+    status = {"status": {"quorumLost": {"id": "current", "since": "2026-01-01T00:00:00Z"}}}
+    kubectl.ok("patch", "etcd", name, "--subresource=status", "--type=merge", "-p", json.dumps(status))
+
+    def change(*, paused: bool, confirm: str | None) -> dict[str, Any]:
+        return {"spec": {"paused": paused, "recovery": {"forceFrom": f"{name}-0", "confirm": confirm}}}
+
+    request = change(paused=True, confirm="current")
+    assert_rejected(kubectl.patch(name, request), "spec.recovery.confirm", "Resume the cluster")
+    # A manifest in Git can have the ID of an earlier loss.
+    assert kubectl.patch(name, change(paused=True, confirm="earlier")).returncode == 0
+    assert_rejected(kubectl.patch(name, request), "spec.recovery.confirm", "Resume the cluster")
+    for allowed in (change(paused=False, confirm="current"), request, change(paused=True, confirm=None)):
+        assert kubectl.patch(name, allowed).returncode == 0
+
+
 def test_minor_version_cannot_be_skipped_after_bootstrap(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created(version="3.5.35")
     assert kubectl.patch(name, {"spec": {"version": "3.7.3"}}).returncode == 0, "nothing runs yet"

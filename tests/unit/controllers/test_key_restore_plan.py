@@ -32,7 +32,7 @@ def observe(phase: str | None = "Restoring", **changes: Any) -> Observation:
     spec = {"from": {"backupRef": {"name": "old"}}, "keys": {"prefix": "/app"}, "mode": "Replace", "confirm": "id"}
     status = {"phase": phase, "clusterID": "c1", "source": as_json(SOURCE), "preview": {"id": "id", "revision": 9}}
     restore = {
-        "metadata": METADATA,
+        "metadata": METADATA | changes.pop("metadata", {}),
         "spec": reference | spec | changes.pop("spec", {}),
         "status": status | changes.pop("status", {}),
     }
@@ -103,6 +103,25 @@ def test_no_pod_writes_keys_unless_it_is_safe(changes: dict[str, Any], phase: st
     assert "create Pod store" in actions(observe())
     assert actions(observe(**changes)) == []
     assert outcome(observe(**changes)) == (phase, reason)
+
+
+def set_at(field: str, seconds: int) -> Manifest:
+    """Return the metadata of an object whose spec received the field at this offset from `NOW`."""
+    time = timestamp(NOW + timedelta(seconds=seconds))
+    return {"managedFields": [{"time": time, "fieldsV1": {"f:spec": {f"f:{field}": {}}}}]}
+
+
+@pytest.mark.parametrize(
+    ("phase", "resumed_at", "reason"),
+    [
+        ("AwaitingConfirmation", -30, "ClusterInactive"),
+        ("AwaitingConfirmation", -61, "Restoring"),
+        ("Snapshotting", -30, "Restoring"),
+    ],
+)
+def test_confirmation_from_an_unseen_pause_writes_no_keys(phase: str, resumed_at: int, reason: str) -> None:
+    observed = observe(phase, metadata=set_at("confirm", -60), cluster={"metadata": set_at("paused", resumed_at)})
+    assert outcome(observed)[1] == reason
 
 
 def test_replacing_keys_begins_with_a_safety_snapshot() -> None:

@@ -94,7 +94,7 @@ class RecoverySpec(ApiModel):
     """Set to status.quorumLost.id to start the recovery. Remove it to cancel, until all members have stopped.
 
     An ID works once. If the recovery has not started within 10 minutes, or before the operator restarts, the request
-    ends, and the ID changes. A request for a paused cluster ends at once.
+    ends, and the ID changes. You cannot set it while the cluster is paused.
     """
     accept_data_loss: Annotated[str, Field(max_length=64)] | None = None
     """Set to status.quorumLost.id to recover from the forceFrom member even if another member has newer writes, or

@@ -417,6 +417,16 @@ class EtcdCluster(CustomResource):
             "must be a member of this EtcdCluster: the cluster name, a hyphen, and an ordinal from 0 to 6",
             field_path=".spec.recovery.forceFrom",
         ),
+        # The operator cannot enforce this, because the cluster may be resumed before it reads the request.
+        Rule(
+            "!self.spec.paused || !has(self.spec.recovery) || !has(self.spec.recovery.confirm)"
+            " || !has(oldSelf.status) || !has(oldSelf.status.quorumLost)"
+            " || self.spec.recovery.confirm != oldSelf.status.quorumLost.id"
+            " || has(oldSelf.spec.recovery) && has(oldSelf.spec.recovery.confirm)"
+            " && self.spec.recovery.confirm == oldSelf.spec.recovery.confirm",
+            "cannot be set while spec.paused is true. Resume the cluster first",
+            field_path=".spec.recovery.confirm",
+        ),
         Rule(
             "!has(oldSelf.status) || !has(oldSelf.status.bootstrap)"
             " || !has(self.spec.bootstrap) || !has(self.spec.bootstrap.from)"

@@ -19,6 +19,7 @@ from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, sna
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.kube.managed_fields import field_set_at, may_have_missed_spec
 from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
@@ -159,11 +160,19 @@ def _check_expiry(observed: Observation) -> KeyRestorePlan | None:
 
 def _check_cluster_active(observed: Observation) -> KeyRestorePlan | None:
     """Whoever resumes a cluster does not expect its keys to change."""
-    assert observed.cluster is not None
-    if not observed.cluster.spec.paused and not observed.cluster.status.is_down_for_hibernation:
+    cluster = observed.cluster
+    assert cluster is not None
+    confirmed_at = field_set_at(observed.restore.metadata, "spec", "confirm", now=observed.at)
+    is_unverified = may_have_missed_spec(cluster.metadata, confirmed_at, observed.at)
+    if cluster.spec.paused:
+        inactivity = "was paused"
+    elif cluster.status.is_down_for_hibernation:
+        inactivity = "was hibernated"
+    elif current_phase(observed) == "AwaitingConfirmation" and is_unverified:
+        inactivity = "changed after the confirmation, and may have been paused"
+    else:
         return None
-    state = "paused" if observed.cluster.spec.paused else "hibernated"
-    cause = f"EtcdCluster {observed.cluster.metadata.name} is {state}. Resume it, and try again."
+    cause = f"EtcdCluster {cluster.metadata.name} {inactivity}. Resume the cluster if necessary, and try again."
     return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)
 
 

@@ -135,16 +135,26 @@ class Observation:
         return lifetime_of(self.restore.spec.expires_after, self.restore.status.source)
 
     @property
+    def requested_at(self) -> datetime:
+        """When the user asked for the restore or rollback in the spec, on the API server's clock."""
+        metadata = self.restore.metadata
+        if self.restore.spec.rollback:
+            return field_set_at(metadata, "spec", "rollback", now=self.at)
+        return metadata.creation_timestamp or self.at
+
+    @property
+    def is_request_new(self) -> bool:
+        """Whether the status does not show the restore or rollback in the spec yet."""
+        status = self.restore.status
+        return (status.expires_at if self.restore.spec.rollback else status.phase) is None
+
+    @property
     def expires_at(self) -> datetime | None:
         """When the restore or rollback in the spec expires, on the API server's clock. None for a migration."""
-        spec, metadata = self.restore.spec, self.restore.metadata
         if self.restore.is_for_migration:
             return None
-        lifetime = self.lifetime.as_timedelta()
-        if not spec.rollback:
-            return (metadata.creation_timestamp or self.at) + lifetime
-        requested_at = field_set_at(metadata, "spec", "rollback", now=self.at)
-        return self.restore.status.expires_at or requested_at + lifetime
+        recorded = self.restore.status.expires_at if self.restore.spec.rollback else None
+        return recorded or self.requested_at + self.lifetime.as_timedelta()
 
     @property
     def seconds_until_expiry(self) -> float | None:

@@ -1,7 +1,9 @@
 """A request that discards data expires, and applies only to the data that the cluster had when it was made."""
 
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
+from typing import Any
 
 import pytest
 
@@ -72,6 +74,27 @@ def set_field_time(world: World, kind: str, name: str, spec_fields: Manifest) ->
     """Record, as the API server does, that a client has just set these fields."""
     entry = {"manager": "kubectl", "time": timestamp(world.now), "fieldsV1": {"f:spec": spec_fields}}
     world.edit(kind, name, {"metadata": {"managedFields": [entry]}})
+
+
+def apply_dated(world: World, **fields: Any) -> None:
+    """Apply a spec of one member, and record the time of the change."""
+    world.apply(spec(members=1, **fields))
+    set_field_time(world, "EtcdCluster", "a", {"f:members": {}})
+
+
+@contextmanager
+def unreadable_record(world: World) -> Iterator[None]:
+    record = annotations(world.store.get("ConfigMap", "a-config"))[CLUSTER_RECORD]
+    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: "{"}}})
+    yield
+    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: record}}})
+
+
+@contextmanager
+def rejected_status(world: World) -> Iterator[None]:
+    world.operator.kube.denied["apply status"] = Forbidden(status=403, reason="Forbidden", message="denied")
+    yield
+    world.operator.kube.denied.clear()
 
 
 # --- The safety snapshot
@@ -210,6 +233,48 @@ def test_resuming_a_cluster_does_not_start_a_restore(world: World, stopped: Mani
     assert_never_runs(world, "ClusterInactive")
 
 
+@pytest.mark.parametrize("seconds_until_resume", [0, 15])
+@pytest.mark.parametrize("is_pause_seen", [True, False])
+@pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": {"enabled": True}}])
+def test_restore_from_a_pause_does_not_run_if_the_operator_was_down(
+    world: World, stopped: Manifest, is_pause_seen: bool, seconds_until_resume: int
+) -> None:
+    apply_dated(world, **stopped)
+    run(world, 10 if is_pause_seen else 0)
+    world.store.create(restore_manifest("one"))
+    world.tick(seconds_until_resume)
+    apply_dated(world)
+    world.tick(15)
+    world.operator.restart()
+    assert_never_runs(world, "ClusterInactive")
+
+
+def test_restore_from_a_pause_does_not_run_after_the_cluster_is_repaired(world: World) -> None:
+    world.apply(spec(members=1, paused=True))
+    with unreadable_record(world):
+        run(world, 3)
+        world.store.create(restore_manifest("one"))
+        run(world, 3)
+    world.apply(spec(members=1))
+    assert_never_runs(world, "ClusterInactive")
+
+
+@pytest.mark.parametrize("edit", ["before the request", "with the request", "after it was seen"])
+def test_ordinary_edit_of_the_cluster_does_not_end_a_restore(world: World, edit: str) -> None:
+    if edit == "before the request":
+        apply_dated(world)
+        world.tick(1)
+    world.store.create(restore_manifest("one", safetySnapshot=True))
+    world.tick(60 if edit == "before the request" else 1)
+    if edit == "with the request":
+        apply_dated(world)
+    run(world, 3, seconds=10)
+    if edit == "after it was seen":
+        apply_dated(world)
+    run(world, 3, seconds=10)
+    assert reason(world) == "Snapshotting"
+
+
 @pytest.mark.parametrize("phase", [None, "Staging"])
 def test_restore_does_not_follow_a_recreated_cluster(world: World, phase: str | None) -> None:
     world.kubernetes.backups.unreachable = True
@@ -309,6 +374,25 @@ def test_resuming_a_cluster_does_not_start_a_rollback(world: World, stopped: Man
     assert_only_a_new_request_rolls_back(world, cluster_id)
 
 
+@pytest.mark.parametrize("is_paused", [True, False])
+def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: World, is_paused: bool) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Completed")
+    cluster_id = world.cluster_id
+    apply_dated(world, paused=is_paused)
+    run(world, 10)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    world.tick(15)
+    if is_paused:
+        apply_dated(world)
+    world.operator.restart()
+    run(world)
+    if is_paused:
+        assert_only_a_new_request_rolls_back(world, cluster_id)
+    assert status(world)["phase"] == "RolledBack"
+
+
 def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: World) -> None:
     world.store.create(restore_manifest("one"))
     world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
@@ -364,20 +448,17 @@ def test_recovery_that_the_operator_could_not_start_does_not_run_later(obstacle:
     assert_only_a_new_confirmation_recovers(world, request)
 
 
-@pytest.mark.parametrize("pause", ["before the request", "with the request", "after the record"])
-def test_resuming_a_cluster_does_not_start_a_recovery(pause: str) -> None:
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_resuming_a_cluster_does_not_start_a_recovery(is_recorded: bool) -> None:
+    """The pause follows the request, because the CRD rejects a request during a pause."""
     world = recovery.cluster_without_quorum(recovery.lose_volumes)
-    if pause == "before the request":
-        world.apply(recovery.spec().model_copy(update={"paused": True}))
-        run(world, 3)
-    if pause == "after the record":
-        world.apply(recovery.spec(**world.recovery_request("a-2", accept_data_loss=True)))
+    request = world.recovery_request("a-2", accept_data_loss=True)
+    world.apply(recovery.spec(**request))
+    if is_recorded:
         world.reconcile({1: "fail after"})
         assert world.recovery()
-    for _ in range(2):  # The second time, the user confirms the ID that replaced the first one.
-        request = world.recovery_request("a-2", accept_data_loss=True)
-        world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
-        run(world, 3)
+    world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
+    run(world, 3)
     message = condition(world, "Ready")["message"]
     world.apply(recovery.spec(**request))
     run(world, 3)
@@ -440,33 +521,27 @@ def test_recovery_that_the_operator_missed_does_not_apply_to_a_later_outage(tick
 def test_operator_that_starts_while_blocked_does_not_adopt_the_id_of_a_loss() -> None:
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
     request = world.recovery_request("a-2", accept_data_loss=True)
-    record = (world.store.get("ConfigMap", "a-config") or {})["metadata"]["annotations"][CLUSTER_RECORD]
-    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: "{"}}})
-    world.operator.restart()
-    run(world, 3)
-    assert world.has_condition_reason("RecordUnreadable")
-    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: record}}})
+    with unreadable_record(world):
+        world.operator.restart()
+        run(world, 3)
+        assert world.has_condition_reason("RecordUnreadable")
     assert_only_a_new_confirmation_recovers(world, request)
 
 
-@pytest.mark.parametrize("obstacle", ["unreadable record", "rejected status"])
-def test_id_that_stayed_in_the_status_does_not_apply_to_a_later_outage(obstacle: str) -> None:
+@pytest.mark.parametrize("obstacle", [unreadable_record, rejected_status])
+def test_id_that_stayed_in_the_status_does_not_apply_to_a_later_outage(
+    obstacle: Callable[[World], AbstractContextManager[None]],
+) -> None:
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
     request = world.recovery_request("a-2", accept_data_loss=True)
-    record = (world.store.get("ConfigMap", "a-config") or {})["metadata"]["annotations"][CLUSTER_RECORD]
-    if obstacle == "unreadable record":
-        world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: "{"}}})
-    else:
-        world.operator.kube.denied["apply status"] = Forbidden(status=403, reason="Forbidden", message="denied")
-    world.kubernetes.nodes.unschedulable.clear()
-    run(world, 10, seconds=360)
-    assert world.write()
-    if obstacle == "unreadable record":
-        assert "quorumLost" not in (world.cluster or {})["status"]
-    recovery.lose_nodes(world)
-    run(world, 5, seconds=10)
-    world.operator.kube.denied.clear()
-    world.store.patch("ConfigMap", "a-config", {"metadata": {"annotations": {CLUSTER_RECORD: record}}})
+    with obstacle(world):
+        world.kubernetes.nodes.unschedulable.clear()
+        run(world, 10, seconds=360)
+        assert world.write()
+        if obstacle is unreadable_record:
+            assert "quorumLost" not in (world.cluster or {})["status"]
+        recovery.lose_nodes(world)
+        run(world, 5, seconds=10)
     run(world, 5, seconds=60)
     assert_only_a_new_confirmation_recovers(world, request)
 

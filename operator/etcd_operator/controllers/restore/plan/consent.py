@@ -9,6 +9,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.managed_fields import may_have_missed_spec
 from etcd_operator.core.problem import Problem, sentences
 
 _RETRY_HINT = "To restore, create an EtcdRestore with a different name."
@@ -70,20 +71,29 @@ def check_cluster_active(observed: Observation) -> Problem | None:
     cluster = observed.cluster
     if cluster is None or not cluster.status.bootstrap:
         return None
-    is_hibernated = cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation
-    if not is_hibernated and not cluster.spec.paused:
+    if (inactivity := _describe_inactivity(observed, cluster)) is None:
         return None
-    cause = f"EtcdCluster {observed.cluster_name} is {'hibernated' if is_hibernated else 'paused'}"
+    cause = f"EtcdCluster {observed.cluster_name} {inactivity}. Resume the cluster if necessary."
     if observed.awaits_rollback_submission:
         message = (
-            f"The rollback changed no data, because {cause}. Resume it. Then set spec.rollback to false, wait for the "
-            "status, and set it to true."
+            f"The rollback changed no data, because {cause} Then set spec.rollback to false, wait for the status, and "
+            "set it to true."
         )
         return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
     if observed.awaits_submission:
-        message = (
-            f"The restore changed no data, because {cause}. Resume it, then create an EtcdRestore with a different "
-            "name."
-        )
+        message = f"The restore changed no data, because {cause} Then create an EtcdRestore with a different name."
         return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)
+    return None
+
+
+def _describe_inactivity(observed: Observation, cluster: EtcdCluster) -> str | None:
+    """The result is in the past tense, because the status that has it is final."""
+    if cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation:
+        return "was hibernated"
+    if cluster.spec.paused:
+        return "was paused"
+    replaces_data = observed.restore.spec.rollback or not observed.needs_empty_cluster
+    is_unverified = may_have_missed_spec(cluster.metadata, observed.requested_at, observed.at)
+    if replaces_data and observed.is_request_new and is_unverified:
+        return "changed before the operator saw the request, and may have been paused"
     return None

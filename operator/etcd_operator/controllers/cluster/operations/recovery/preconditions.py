@@ -62,12 +62,9 @@ def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
     recovery = state.applied.recovery
     if recovery is None or not recovery.active:
         return _with_current_request(state, reported_loss)
-    if not is_recovery_withdrawn(state, recovery):
-        return reported_loss
-    if reported_loss.id == recovery.confirmed_id:
+    if is_recovery_withdrawn(state, recovery) and reported_loss.id == recovery.confirmed_id:
         return _with_new_id(state, reported_loss)
-    # The record of a withdrawn recovery stays while the cluster is paused, and the user may send another request.
-    return _with_current_request(state, reported_loss) if state.observed.cluster.spec.paused else reported_loss
+    return reported_loss
 
 
 def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
