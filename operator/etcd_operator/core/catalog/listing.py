@@ -1,7 +1,7 @@
 """The catalog: the backups and segments that a store has."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
@@ -97,6 +97,13 @@ class Catalog:
             name: replace(item, spans=tuple(item.of_timeline(timeline))) for name, item in self.recordings.items()
         }
         return replace(self, backups=tuple(backups), recordings=recordings)
+
+    def without_segments_of(self, timelines: Collection[str]) -> Self:
+        recordings = {
+            name: replace(recording, spans=tuple(span for span in recording.spans if span.timeline not in timelines))
+            for name, recording in self.recordings.items()
+        }
+        return replace(self, recordings=recordings)
 
     def of_schedule(self, schedule: str, cluster: str) -> Self:
         """Return the part that concerns a schedule of the EtcdCluster "NAMESPACE/NAME".

@@ -277,8 +277,14 @@ def _point_at(catalog: Catalog, base: BackupManifest, revision: int) -> Point:
 def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
     timelines = Timelines.of(catalog, query.cluster)
     heads = timelines.heads()
+    if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
+        return _refuse_missing_base(catalog, query, without_base, now)
     if len(heads) > 1:
-        return _refuse_several_heads(catalog, query, timelines, heads)
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            f"The store has {len(heads)} histories, and none continues another. Choose one.",
+            describe_histories(catalog, query, heads),
+        )
     ancestry = timelines.ancestry(heads[0]) if heads else []
     point = _last_point(catalog, ancestry)
     if point is None:
@@ -309,19 +315,19 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     return replace(point, note=_describe_surprise(point, heads[0]))
 
 
-def _refuse_several_heads(catalog: Catalog, query: Query, timelines: Timelines, heads: Sequence[Timeline]) -> Failed:
-    """Only a backup says which timeline a head continues, so one that has only segments is not called unrelated."""
-    recorded = (head for head in heads if has_recorded_writes(catalog.recording, head.name))
-    without_base = [head for head in recorded if not last_candidate(catalog, timelines, head).name]
-    if not without_base:
-        cause = f"The store has {len(heads)} histories, and none continues another. Choose one."
-        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, describe_histories(catalog, query, heads))
-    choices = describe_histories(catalog, query, [head for head in heads if head not in without_base])
-    return _refuse(
-        ErrorCode.BACKUP_AMBIGUOUS,
-        _describe_missing_base(without_base),
-        f"The following points lack these writes. Choose one. {choices}" if choices else "",
-    )
+def _lacks_base(catalog: Catalog, timelines: Timelines, head: Timeline) -> bool:
+    """Whether the head has recorded writes but no usable backup, as after a restore that no backup has followed."""
+    return has_recorded_writes(catalog.recording, head.name) and not last_candidate(catalog, timelines, head).name
+
+
+def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timeline], now: datetime) -> Failed:
+    """Name the writes that cannot be restored, and offer what would be the latest without them."""
+    cause = _describe_missing_base(heads)
+    remaining = _select_latest(catalog.without_segments_of({head.name for head in heads}), query, now)
+    if isinstance(remaining, Failed):
+        return replace(remaining, message=sentences(cause, "The rest of the store lacks them.", remaining.message))
+    offer = f"This is the latest point without them. {_describe_point(remaining, query)}"
+    return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, offer)
 
 
 def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
@@ -330,7 +336,7 @@ def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
     last_time = timestamp(max(timeline.last_time for timeline in timelines))
     return (
         f"Cannot restore the writes of cluster ID {cluster_ids}, which were recorded until {last_time}, because they "
-        "have no usable backup to start from. If volumes with these writes still exist, back them up first."
+        "have no usable backup to start from. If that cluster still has its volumes, take a backup of it."
     )
 
 

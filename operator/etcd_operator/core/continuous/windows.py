@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.continuous.segments import Recording, from_milliseconds, timeline_of
+from etcd_operator.core.continuous.segments import Recording, cluster_id_of, from_milliseconds, timeline_of
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import sentences
 
@@ -106,8 +106,8 @@ def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording
         windows = find_windows(bases, recording)
         earlier = max((window.end for window in windows if window.end < time), default=None)
         later = min((window.start for window in windows if window.start > time), default=None)
-        times = [point for point in (earlier, later) if point]
-        return sentences(_describe_points(list(map(timestamp, times))), _describe_nearer_base(time, bases, times))
+        points = [timestamp(point) for point in (earlier, later) if point]
+        return sentences(_describe_points(points), _describe_last_base(bases, after=earlier, until=time))
     revision = target.revision or 0
     ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
     lower = max((end for end in ends if end < revision), default=None)
@@ -123,11 +123,10 @@ def _describe_points(points: Sequence[str]) -> str:
     return f"The nearest restorable points are {' and '.join(points)}."
 
 
-def _describe_nearer_base(time: datetime, bases: Sequence[Base], window_times: Sequence[datetime]) -> str:
+def _describe_last_base(bases: Sequence[Base], *, after: datetime | None, until: datetime) -> str:
     """Name a backup that is in no window, such as a held one whose segments have expired."""
-    if not window_times:
+    base = max((base for base in bases if base.usable_from <= until), key=lambda base: base.usable_from, default=None)
+    if base is None or (after and base.usable_from <= after):
         return ""
-    base = min(bases, key=lambda base: abs(base.usable_from - time))
-    if any(abs(point - time) <= abs(base.usable_from - time) for point in window_times):
-        return ""
-    return f"Backup {base.name}, from {timestamp(base.completed_at)}, is nearer. You can restore it by its name."
+    origin = f"cluster ID {cluster_id_of(base.timeline)}, {timestamp(base.completed_at)}"
+    return f"The last backup before that time is {base.name} ({origin})."

@@ -280,6 +280,15 @@ def test_data_that_a_restore_may_have_replaced_needs_a_choice(
     assert candidates(stored, query(cluster_id)) == [(name_at(0), 150), (name_at(latest[0]), latest[1])]
 
 
+def test_writes_without_a_base_hide_no_other_candidate() -> None:
+    recorded = segments("c1", 9001, 9005, 100, 101)
+    assert candidates(catalog(*PRODUCTION, safety_snapshot(), recorded)) == [(name_at(0), 150), (name_at(90), 300)]
+    assert candidates(catalog(*WIPED, recorded)) == [(name_at(0), 100), (name_at(60), 200)]
+    only_snapshot = catalog(safety_snapshot(), recorded)
+    assert candidates(only_snapshot) == [(name_at(90), 300)]
+    assert "writes of cluster ID c1" in refusal(only_snapshot).message
+
+
 def test_restore_of_a_named_backup_is_offered_again() -> None:
     assert candidates(catalog(*PRODUCTION, safety_snapshot(name_at(0), 0)))[0] == (name_at(0), 100)
 
