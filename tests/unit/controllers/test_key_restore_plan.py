@@ -112,16 +112,24 @@ def set_at(field: str, seconds: int) -> Manifest:
 
 
 @pytest.mark.parametrize(
-    ("phase", "resumed_at", "reason"),
+    ("changes", "reason"),
     [
-        ("AwaitingConfirmation", -30, "ClusterInactive"),
-        ("AwaitingConfirmation", -61, "Restoring"),
-        ("Snapshotting", -30, "Restoring"),
+        ({}, "ClusterInactive"),
+        ({"cluster": {"metadata": set_at("paused", -61)}}, "Restoring"),
+        ({"status": {"observedGeneration": 2}}, "Restoring"),
+        ({"phase": "Snapshotting"}, "Restoring"),
+        ({"spec": {"confirm": "typo"}}, "AwaitingConfirmation"),
     ],
+    ids=["resumed later", "resumed earlier", "seen", "started", "typo"],
 )
-def test_confirmation_from_an_unseen_pause_writes_no_keys(phase: str, resumed_at: int, reason: str) -> None:
-    observed = observe(phase, metadata=set_at("confirm", -60), cluster={"metadata": set_at("paused", resumed_at)})
-    assert outcome(observed)[1] == reason
+def test_confirmation_from_an_unseen_pause_writes_no_keys(changes: dict[str, Any], reason: str) -> None:
+    unseen = {
+        "phase": "AwaitingConfirmation",
+        "metadata": {**set_at("confirm", -60), "generation": 2},
+        "status": {"observedGeneration": 1},
+        "cluster": {"metadata": set_at("paused", -30)},
+    }
+    assert outcome(observe(**unseen | changes))[1] == reason
 
 
 def test_replacing_keys_begins_with_a_safety_snapshot() -> None:

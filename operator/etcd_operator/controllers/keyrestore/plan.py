@@ -163,17 +163,23 @@ def _check_cluster_active(observed: Observation) -> KeyRestorePlan | None:
     cluster = observed.cluster
     assert cluster is not None
     confirmed_at = field_set_at(observed.restore.metadata, "spec", "confirm", now=observed.at)
-    is_unverified = may_have_missed_spec(cluster.metadata, confirmed_at, observed.at)
     if cluster.spec.paused:
         inactivity = "was paused"
     elif cluster.status.is_down_for_hibernation:
         inactivity = "was hibernated"
-    elif current_phase(observed) == "AwaitingConfirmation" and is_unverified:
+    elif _is_newly_confirmed(observed) and may_have_missed_spec(cluster.metadata, confirmed_at, observed.at):
         inactivity = "changed after the confirmation, and may have been paused"
     else:
         return None
     cause = f"EtcdCluster {cluster.metadata.name} {inactivity}. Resume the cluster if necessary, and try again."
     return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)
+
+
+def _is_newly_confirmed(observed: Observation) -> bool:
+    restore, preview = observed.restore, observed.restore.status.preview
+    if preview is None or current_phase(observed) != "AwaitingConfirmation":
+        return False
+    return restore.spec.confirm == preview.id and restore.status.observed_generation != restore.metadata.generation
 
 
 def _select_source(observed: Observation) -> KeyRestorePlan | None:

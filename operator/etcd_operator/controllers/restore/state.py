@@ -91,7 +91,7 @@ class Observation:
 
     @property
     def awaits_rollback_submission(self) -> bool:
-        """Whether the user asks to undo a restore that has ended, and the EtcdCluster has not received that.
+        """Whether the user asks to undo a restore that has switched or ended, and the EtcdCluster lacks that request.
 
         A migration decides by itself, and its rollback must wait for the cluster.
         """
@@ -100,7 +100,8 @@ class Observation:
             return False
         if status.phase == "RollingBack" or (self.request and self.request.rollback):
             return False
-        return status.completed_at is not None or status.phase == "Failed"
+        has_switched = self.progress is not None and self.progress.cluster_id is not None
+        return has_switched or status.completed_at is not None or status.phase == "Failed"
 
     @property
     def requested_cluster_id(self) -> str | None:

@@ -128,6 +128,8 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
         return previous.phase
     if problem.reason != RestoreReason.CANNOT_ROLL_BACK:
         return _PHASE_BY_REASON.get(problem.reason, "Pending")
+    if observed.progress and observed.progress.cluster_id and observed.awaits_rollback_submission:
+        return observed.progress.phase  # The EtcdCluster knows only of the restore, which continues.
     if observed.progress and observed.progress.cluster_id and observed.progress.phase != "Completed":
         return "Failed"  # The members have already switched back, so the restored data is no longer served.
     # Return to the phase from before the rollback request, which may have changed it to Pending or RollingBack.

@@ -249,6 +249,26 @@ def test_restore_from_a_pause_does_not_run_if_the_operator_was_down(
     assert_never_runs(world, "ClusterInactive")
 
 
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_request_ends_if_the_status_did_not_show_the_hibernation_yet(world: World, is_rollback: bool) -> None:
+    if is_rollback:
+        world.store.create(restore_manifest("one"))
+        run(world)
+    cluster_id = world.cluster_id
+    world.apply(spec(members=1, hibernation={"enabled": True}))
+    world.reconcile({1: "crash after"})
+    if is_rollback:
+        world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    else:
+        world.store.create(restore_manifest("one"))
+    reconcile_restores(world)
+    assert RESTORE_ANNOTATION in annotations(world.cluster)
+    run(world)
+    world.apply(spec(members=1))
+    run(world, 60)
+    assert (world.cluster_id, reason(world)) == (cluster_id, "CannotRollBack" if is_rollback else "ClusterInactive")
+
+
 def test_restore_from_a_pause_does_not_run_after_the_cluster_is_repaired(world: World) -> None:
     world.apply(spec(members=1, paused=True))
     with unreadable_record(world):
@@ -393,6 +413,20 @@ def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: W
     assert status(world)["phase"] == "RolledBack"
 
 
+def test_resuming_a_cluster_does_not_roll_back_a_restore_that_is_starting(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Starting")
+    world.apply(spec(members=1, paused=True))
+    run(world, 3)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    run(world, 3)
+    assert (status(world)["phase"], reason(world)) == ("Starting", "CannotRollBack")
+    world.apply(spec(members=1))
+    run(world)
+    assert "was paused" in status(world)["message"]
+    assert_only_a_new_request_rolls_back(world, world.cluster_id)
+
+
 def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: World) -> None:
     world.store.create(restore_manifest("one"))
     world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
@@ -450,20 +484,22 @@ def test_recovery_that_the_operator_could_not_start_does_not_run_later(obstacle:
 
 @pytest.mark.parametrize("is_recorded", [False, True])
 def test_resuming_a_cluster_does_not_start_a_recovery(is_recorded: bool) -> None:
-    """The pause follows the request, because the CRD rejects a request during a pause."""
+    """Each pause follows its request, because the CRD rejects a request during a pause."""
     world = recovery.cluster_without_quorum(recovery.lose_volumes)
-    request = world.recovery_request("a-2", accept_data_loss=True)
-    world.apply(recovery.spec(**request))
     if is_recorded:
+        world.apply(recovery.spec(**world.recovery_request("a-2", accept_data_loss=True)))
         world.reconcile({1: "fail after"})
         assert world.recovery()
-    world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
-    run(world, 3)
+    for _ in range(2):  # The second time, the user confirms the ID that replaced the first one.
+        request = world.recovery_request("a-2", accept_data_loss=True)
+        world.apply(recovery.spec(**request))
+        world.apply(recovery.spec(**request).model_copy(update={"paused": True}))
+        run(world, 3)
     message = condition(world, "Ready")["message"]
     world.apply(recovery.spec(**request))
     run(world, 3)
     assert_only_a_new_confirmation_recovers(world, request)
-    assert "Resume the cluster, then request the recovery again." in message
+    assert "A pause ends any request in spec.recovery." in message
 
 
 @pytest.mark.parametrize("has_started", [False, True])

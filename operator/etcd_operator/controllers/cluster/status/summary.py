@@ -53,7 +53,7 @@ def summarize_cluster(
     else:
         phase, cause = _summarize_outage(available, progressing, degraded)
     if phase == "QuorumLost" and is_request_void_while_paused(state):
-        note = "A pause ends the request in spec.recovery. Resume the cluster, then request the recovery again."
+        note = "A pause ends any request in spec.recovery. If you need a recovery, resume the cluster first."
         cause = replace(cause, message=sentences(cause.message, note))
     elif phase == "QuorumLost" and state.applied.is_recovering and _is_blocked(progressing):
         cause = replace(cause, message=sentences("The quorum recovery is blocked.", progressing.message))

@@ -360,6 +360,7 @@ def _submit_request(observed: Observation) -> Outcome:
 _RULES: tuple[Rule, ...] = (
     _skip_finished_request,
     consent.check_expiry,
+    consent.keep_rollback_rejected,
     _check_cluster_exists,
     consent.check_cluster_active,
     _check_cluster_blocked,

@@ -62,9 +62,12 @@ def unresolved_quorum_loss(state: ClusterState) -> QuorumLost | None:
     recovery = state.applied.recovery
     if recovery is None or not recovery.active:
         return _with_current_request(state, reported_loss)
-    if is_recovery_withdrawn(state, recovery) and reported_loss.id == recovery.confirmed_id:
+    if not is_recovery_withdrawn(state, recovery):
+        return reported_loss
+    if reported_loss.id == recovery.confirmed_id:
         return _with_new_id(state, reported_loss)
-    return reported_loss
+    # The record of a withdrawn recovery stays while the cluster is paused. Another request may precede a second pause.
+    return _with_current_request(state, reported_loss) if state.observed.cluster.spec.paused else reported_loss
 
 
 def _with_current_request(state: ClusterState, loss: QuorumLost) -> QuorumLost:
@@ -94,7 +97,9 @@ def _new_id(state: ClusterState) -> str:
 def is_live_read_due(state: ClusterState) -> bool:
     """Whether the operator must see again that there is no request, so that a later one gets its full time limit."""
     observed, loss = state.observed, unresolved_quorum_loss(state)
-    if loss is None or observed.cluster.spec.recovery.confirms(loss.id) or state.is_blocked(Scope.EVERYTHING):
+    if loss is None or observed.cluster.spec.recovery.confirms(loss.id):
+        return False
+    if state.is_blocked(Scope.EVERYTHING):  # Such a read would not be remembered, so the next one would be due at once.
         return False
     read_at = earliest_confirmation(loss.id, observed.unconfirmed)
     return read_at is None or observed.at - read_at >= LIVE_READ_INTERVAL
