@@ -18,7 +18,7 @@ from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_o
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import from_milliseconds
-from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest
+from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest, find_windows
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import list_names, sentences
@@ -86,7 +86,7 @@ class Candidate:
 
     Attributes:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
-        name, keys: Those of the base. `name` is "" if the history has no usable backup.
+        name, keys, is_safety_snapshot: Those of the base. `name` is "" if the history has no usable backup.
     """
 
     cluster_id: str
@@ -96,6 +96,7 @@ class Candidate:
     revision: int = 0
     keys: int = 0
     needs_replay: bool = False
+    is_safety_snapshot: bool = False
 
     @classmethod
     def of(cls, point: Point) -> Self:
@@ -107,6 +108,7 @@ class Candidate:
             revision=point.revision or 0,
             keys=point.base.keys,
             needs_replay=point.needs_replay,
+            is_safety_snapshot=point.base.safety_snapshot,
         )
 
 
@@ -190,6 +192,8 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
     facts = f"Cluster ID {candidate.cluster_id}{origin}, until {timestamp(candidate.time)}"
     if not candidate.name:
         return f"{facts}: no usable backup."
+    if candidate.is_safety_snapshot:
+        facts += ", a safety snapshot"
     facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
     if query.command:
         return f"{facts}: `{query.command} --from {candidate.name} --at {candidate.revision}`."
@@ -222,7 +226,9 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
     if not suitable:
         nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
-        return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest)
+        return _refuse(
+            ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest, _describe_last_backup(catalog, query)
+        )
     best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
     if len(best) > 1:
         bases = list(best.values())[-MAX_CANDIDATES:]
@@ -243,6 +249,16 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     if target.time:
         return Point(base=base, revision=None, time=target.time)
     return _point_at(catalog, base, target.revision or 0)
+
+
+def _describe_last_backup(catalog: Catalog, query: Query) -> str:
+    """Name the cluster's last backup before the target time if no window has it, as when its segments have expired."""
+    time = query.target.time
+    own = (Base.of(backup) for backup in catalog.bases if backup.cluster_key == query.cluster.key)
+    earlier = [base for base in own if time and base.usable_from <= time]
+    if not earlier or any(window.end >= earlier[-1].usable_from for window in find_windows(earlier, catalog.recording)):
+        return ""
+    return f"The last backup before that time is {earlier[-1].name}, from {timestamp(earlier[-1].completed_at)}."
 
 
 def _name_advice(query: Query) -> str:
@@ -325,8 +341,8 @@ def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timelin
     cause = _describe_missing_base(heads)
     remaining = _select_latest(catalog.without_segments_of({head.name for head in heads}), query, now)
     if isinstance(remaining, Failed):
-        return replace(remaining, message=sentences(cause, "The rest of the store lacks them.", remaining.message))
-    offer = f"This is the latest point without them. {_describe_point(remaining, query)}"
+        return replace(remaining, message=sentences(cause, remaining.message))
+    offer = f"This is the latest point without those writes. {_describe_point(remaining, query)}"
     return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, offer)
 
 

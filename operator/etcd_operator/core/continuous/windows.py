@@ -6,9 +6,8 @@ from datetime import datetime, timedelta
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.continuous.segments import Recording, cluster_id_of, from_milliseconds, timeline_of
+from etcd_operator.core.continuous.segments import Recording, from_milliseconds, timeline_of
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
-from etcd_operator.core.problem import sentences
 
 _SECOND = timedelta(seconds=1)
 
@@ -107,26 +106,14 @@ def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording
         earlier = max((window.end for window in windows if window.end < time), default=None)
         later = min((window.start for window in windows if window.start > time), default=None)
         points = [timestamp(point) for point in (earlier, later) if point]
-        return sentences(_describe_points(points), _describe_last_base(bases, after=earlier, until=time))
-    revision = target.revision or 0
-    ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
-    lower = max((end for end in ends if end < revision), default=None)
-    higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
-    return _describe_points([f"revision {point}" for point in (lower, higher) if point])
-
-
-def _describe_points(points: Sequence[str]) -> str:
+    else:
+        revision = target.revision or 0
+        ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
+        lower = max((end for end in ends if end < revision), default=None)
+        higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
+        points = [f"revision {point}" for point in (lower, higher) if point]
     if not points:
         return "No period is recorded yet. Restore a backup by its name."
     if len(points) == 1:
         return f"The nearest restorable point is {points[0]}."
     return f"The nearest restorable points are {' and '.join(points)}."
-
-
-def _describe_last_base(bases: Sequence[Base], *, after: datetime | None, until: datetime) -> str:
-    """Name a backup that is in no window, such as a held one whose segments have expired."""
-    base = max((base for base in bases if base.usable_from <= until), key=lambda base: base.usable_from, default=None)
-    if base is None or (after and base.usable_from <= after):
-        return ""
-    origin = f"cluster ID {cluster_id_of(base.timeline)}, {timestamp(base.completed_at)}"
-    return f"The last backup before that time is {base.name} ({origin})."

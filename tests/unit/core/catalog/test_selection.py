@@ -289,6 +289,10 @@ def test_writes_without_a_base_hide_no_other_candidate() -> None:
     assert "writes of cluster ID c1" in refusal(only_snapshot).message
 
 
+def test_safety_snapshot_among_several_histories_is_labeled() -> None:
+    assert refusal(catalog(*PRODUCTION, safety_snapshot(), *DRILL)).message.count("safety snapshot") == 1
+
+
 def test_restore_of_a_named_backup_is_offered_again() -> None:
     assert candidates(catalog(*PRODUCTION, safety_snapshot(name_at(0), 0)))[0] == (name_at(0), 100)
 
@@ -442,7 +446,8 @@ def test_refusal_fits_into_a_termination_message_with_the_longest_names() -> Non
     fields: dict[str, Any] = {"namespace": namespace, "cluster": cluster, "keys": 1000}
     heads = (backup(f"{n:016x}", n, 10**14, name=f"{schedule}-20260101-000{n}-00", **fields) for n in range(9))
     command = f"kubectl etcd restore -n {namespace} {cluster} --schedule {schedule}"
-    failed = refusal(catalog(*heads), query(key=f"{namespace}/{cluster}", command=command))
+    without_base = (segments(f"{n:016x}", 2, 9, n, n + 1) for n in range(10, 20))
+    failed = refusal(catalog(*heads, *without_base), query(key=f"{namespace}/{cluster}", command=command))
     assert parse_result(failed.to_json()) == failed
 
 
@@ -463,6 +468,15 @@ def test_target_starts_from_the_last_base_before_it() -> None:
     ]
     assert point(stored, query(target=Target(time=at(59)))) == (name_at(0), None)
     assert "revision 300" in refusal(stored, query(target=Target(revision=301))).message
+
+
+@pytest.mark.parametrize("name", ["", name_at(0)])
+@pytest.mark.parametrize(("minute", "expected"), [(10, None), (40, None), (80, 60), (130, 120)])
+def test_refused_time_names_the_last_own_backup_outside_a_window(minute: int, expected: int | None, name: str) -> None:
+    backups = (backup("a1", 20, 100, name=name_at(0)), backup("a1", 60, 200), backup("a1", 120, 300))
+    stored = catalog(*backups, segments("a1", 101, 110, 20, 30), backup("b1", 125, 5, cluster="b"))
+    message = refusal(stored, query(name=name, target=Target(time=at(minute)))).message
+    assert re.findall(r"last backup before that time is (\S+),", message) == ([name_at(expected)] if expected else [])
 
 
 def test_time_in_two_histories_needs_a_name() -> None:

@@ -92,14 +92,6 @@ def test_gap_needs_a_later_base() -> None:
     assert "revision 10 and revision 25" in choice(Target(revision=22), [base(5, 2), base(25, 45)], stored)
 
 
-def test_refusal_names_an_earlier_backup_that_is_nearer_than_any_window() -> None:
-    bases, stored = [base(5, 2), base(15, 25), base(25, 45)], recording(span(1, 10, 0, 10), span(21, 30, 40, 50))
-    for seconds, recorded in ((28, stored), (43, stored), (28, Recording())):
-        assert "is b15 (cluster ID a, 2026-01-01T00:00:24Z)" in choice(Target(time=at(seconds)), bases, recorded)
-    for seconds in (1, 12, 22):
-        assert "The last backup" not in choice(Target(time=at(seconds)), bases, stored)
-
-
 def test_base_that_may_be_newer_than_the_target_is_not_chosen() -> None:
     bases, stored = [base(5, 2), base(20, 20, latest=24)], recording(span(1, 30, 0, 50))
     assert [choice(Target(revision=revision), bases, stored) for revision in (22, 24)] == ["b5", "b20"]
