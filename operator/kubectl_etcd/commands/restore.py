@@ -86,7 +86,8 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
     if restore_name is None:
         _check_no_later_prefix_restore(kubectl, restore)
     changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
-    if restore.spec.rollback and restore.status.phase in FINISHED_RESTORE_PHASES and not options.dry_run:
+    has_ended = restore.status.rollback == "Rejected" or restore.status.phase in FINISHED_RESTORE_PHASES
+    if restore.spec.rollback and has_ended and not options.dry_run:
         # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
         cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
         removed = progress.Progress("The earlier request was removed.", done=True)

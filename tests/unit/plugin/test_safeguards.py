@@ -58,8 +58,11 @@ def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPa
         )
 
 
-def test_expired_rollback_is_removed_before_it_is_requested_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    expired = EtcdRestore.model_validate(restores.manifest(rollback=True, status={"phase": "Completed"}))
+@pytest.mark.parametrize("status", [{"phase": "Completed"}, {"phase": "Starting", "rollback": "Rejected"}])
+def test_expired_rollback_is_removed_before_it_is_requested_again(
+    monkeypatch: pytest.MonkeyPatch, status: dict[str, str]
+) -> None:
+    expired = EtcdRestore.model_validate(restores.manifest(rollback=True, status=status))
     actions: list[object] = []
     monkeypatch.setattr(objects, "get", lambda *_: restores.cluster(state="Completed"))
     monkeypatch.setattr(objects, "list_for", lambda _, kind, __: [expired] if kind is EtcdRestore else [])

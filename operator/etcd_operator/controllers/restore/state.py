@@ -146,8 +146,9 @@ class Observation:
     @property
     def is_request_new(self) -> bool:
         """Whether the status does not show the restore or rollback in the spec yet."""
-        status = self.restore.status
-        return (status.expires_at if self.restore.spec.rollback else status.phase) is None
+        if self.restore.spec.rollback:
+            return self.restore.status.observed_generation != self.restore.metadata.generation
+        return self.restore.status.phase is None
 
     @property
     def expires_at(self) -> datetime | None:

@@ -3,7 +3,7 @@
 from datetime import datetime
 
 from etcd_operator.api.base import Condition
-from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
+from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus, RestoreSource
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.restore.state import Observation
@@ -91,6 +91,8 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     reason, message = restored.reason, restored.message
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
+    elif status.phase == "Failed" and status.rollback == "Rejected" and observed.progress:
+        reason, message = "Failed", observed.progress.message
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
     update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
     if status.rollback == "Rejected":
@@ -128,9 +130,8 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
         return previous.phase
     if problem.reason != RestoreReason.CANNOT_ROLL_BACK:
         return _PHASE_BY_REASON.get(problem.reason, "Pending")
-    if observed.progress and observed.progress.cluster_id and observed.awaits_rollback_submission:
-        return observed.progress.phase  # The EtcdCluster knows only of the restore, which continues.
-    if observed.progress and observed.progress.cluster_id and observed.progress.phase != "Completed":
+    progress = observed.progress
+    if progress and progress.cluster_id and progress.reason == ROLLBACK_FAILED:
         return "Failed"  # The members have already switched back, so the restored data is no longer served.
     # Return to the phase from before the rollback request, which may have changed it to Pending or RollingBack.
     # Otherwise the restore would never finish, and its request would block all other restores.
@@ -138,6 +139,9 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
         return previous.phase
     if previous.completed_at:
         return "Completed"
+    if progress and previous.source and observed.id in observed.history and not observed.restore.is_for_migration:
+        # The restore has switched, and continues. Its progress returns when the rejected request is withdrawn.
+        return progress.phase if progress.cluster_id else previous.phase or "Starting"
     return "Failed" if previous.source else "Skipped"  # A skipped restore never selects a backup.
 
 

@@ -262,8 +262,8 @@ def test_request_ends_if_the_status_did_not_show_the_hibernation_yet(world: Worl
     else:
         world.store.create(restore_manifest("one"))
     reconcile_restores(world)
-    assert RESTORE_ANNOTATION in annotations(world.cluster)
-    run(world)
+    for _ in range(3):
+        world.reconcile()
     world.apply(spec(members=1))
     run(world, 60)
     assert (world.cluster_id, reason(world)) == (cluster_id, "CannotRollBack" if is_rollback else "ClusterInactive")
@@ -413,18 +413,67 @@ def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: W
     assert status(world)["phase"] == "RolledBack"
 
 
-def test_resuming_a_cluster_does_not_roll_back_a_restore_that_is_starting(world: World) -> None:
+def test_rollback_from_an_unseen_pause_does_not_run_if_the_status_missed_the_switch(world: World) -> None:
     world.store.create(restore_manifest("one"))
-    run(world, until=lambda: status(world).get("phase") == "Starting")
-    world.apply(spec(members=1, paused=True))
-    run(world, 3)
+    run(world, until=lambda: status(world).get("phase") == "Stopping")
+    world.settle()
+    apply_dated(world, paused=True)
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    run(world, 3)
-    assert (status(world)["phase"], reason(world)) == ("Starting", "CannotRollBack")
-    world.apply(spec(members=1))
-    run(world)
-    assert "was paused" in status(world)["message"]
+    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    world.tick(15)
+    apply_dated(world)
     assert_only_a_new_request_rolls_back(world, world.cluster_id)
+
+
+def restore_without_starting(world: World) -> None:
+    """Switch to the restored data, and keep the member from starting."""
+    world.store.create(restore_manifest("one"))
+    run(world, until=lambda: status(world).get("phase") == "Stopping")
+    world.kubernetes.nodes.unschedulable.add("a-0")
+    run(world, until=lambda: status(world).get("phase") == "Starting")
+
+
+@pytest.mark.parametrize("obstacle", ["pause", "expiry"])
+def test_starting_restore_completes_after_its_rollback_is_rejected(world: World, obstacle: str) -> None:
+    restore_without_starting(world)
+    world.apply(spec(members=1, paused=obstacle == "pause"))
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    reconcile_restores(world)
+    world.tick(DAY_SECONDS if obstacle == "expiry" else 1)
+    world.apply(spec(members=1))
+    run(world, 5)
+    assert (status(world)["phase"], reason(world)) == ("Starting", "CannotRollBack")
+    world.kubernetes.nodes.unschedulable.clear()
+    assert_only_a_new_request_rolls_back(world, world.cluster_id)
+
+
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_starting_restore_continues_after_its_rollback_is_unset(world: World, has_expired: bool) -> None:
+    restore_without_starting(world)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    reconcile_restores(world)
+    if has_expired:
+        world.tick(DAY_SECONDS)
+        run(world, 5)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    run(world, 5)
+    assert status(world)["phase"] == "Starting"
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world)
+    assert status(world)["phase"] == "Completed"
+
+
+def test_rejected_rollback_does_not_complete_a_skipped_restore(world: World) -> None:
+    for _ in range(2):
+        world.delete("EtcdRestore", "one")
+        run(world, 3)
+        world.store.create(restore_manifest("one"))
+        run(world)
+    world.apply(spec(members=1, paused=True))
+    for rollback in (True, False):
+        world.edit("EtcdRestore", "one", {"spec": {"rollback": rollback}})
+        run(world, 3)
+        assert status(world)["phase"] == "Skipped"
 
 
 def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: World) -> None:

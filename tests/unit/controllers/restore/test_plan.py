@@ -18,7 +18,7 @@ from etcd_operator.controllers.restore.state import (
     is_finished,
     other_restore_ids,
 )
-from etcd_operator.controllers.restore.status import build_status
+from etcd_operator.controllers.restore.status import build_status, refresh_finished_status
 from etcd_operator.core.backup.encryption import MAX_IDENTITIES, IdentitySecret
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_SOURCE, Manifest
@@ -61,6 +61,13 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     request = requested(restore_observation(cluster(), snapshot=GOOD_SNAPSHOT))
     assert (request.id, request.location, request.revision) == (REQUEST_ID, SOURCE.location, 7)
     assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
+
+
+def test_failure_is_reported_again_when_a_rejected_rollback_is_unset() -> None:
+    rejection = {**CONDITION, "reason": "CannotRollBack", "message": "The cluster was paused."}
+    status = {"phase": "Failed", "rollback": "Rejected", "observedGeneration": 0, "conditions": [rejection]}
+    refreshed = refresh_finished_status(restore_observation(cluster(state="Failed"), status=status))
+    assert (refreshed.phase, refreshed.message, refreshed.rollback) == ("Failed", "Cluster progress.", None)
 
 
 @pytest.mark.parametrize(

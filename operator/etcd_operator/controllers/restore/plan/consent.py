@@ -66,14 +66,6 @@ def _has_other_data(observed: Observation, cluster: EtcdCluster) -> bool:
     return observed.is_cluster_newer or cluster.status.cluster_id != observed.requested_cluster_id
 
 
-def keep_rollback_rejected(observed: Observation) -> Problem | None:
-    """Keep a rejection and its cause until the user unsets `spec.rollback`."""
-    status = observed.restore.status
-    if status.rollback != "Rejected" or not observed.awaits_rollback_submission:
-        return None
-    return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=status.message or "")
-
-
 def check_cluster_active(observed: Observation) -> Problem | None:
     """End a restore or rollback of a paused or hibernated cluster. Whoever resumes it does not expect to lose data."""
     cluster = observed.cluster
@@ -88,7 +80,7 @@ def check_cluster_active(observed: Observation) -> Problem | None:
             "set it to true."
         )
         return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
-    if observed.awaits_submission or _is_refused(observed, RestoreReason.CLUSTER_INACTIVE):
+    if observed.awaits_submission:
         message = f"The restore changed no data, because {cause} Then create an EtcdRestore with a different name."
         return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)
     return None
@@ -96,9 +88,8 @@ def check_cluster_active(observed: Observation) -> Problem | None:
 
 def _describe_inactivity(observed: Observation, cluster: EtcdCluster) -> str | None:
     """The result is in the past tense, because the status that has it is final."""
-    is_hibernated = cluster.spec.hibernation.enabled and cluster.status.is_down_for_hibernation
-    if is_hibernated or _is_refused(observed, RestoreReason.CLUSTER_INACTIVE):
-        return "was hibernated"
+    if cluster.spec.hibernation.enabled:  # The members can stop before the status shows that.
+        return "had spec.hibernation enabled"
     if cluster.spec.paused:
         return "was paused"
     replaces_data = observed.restore.spec.rollback or not observed.needs_empty_cluster

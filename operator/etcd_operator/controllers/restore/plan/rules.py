@@ -119,6 +119,8 @@ def _has_started(observed: Observation) -> bool:
     status = observed.restore.status
     if observed.request or status.completed_at or status.phase in FINISHED_RESTORE_PHASES:
         return True
+    if status.phase in ("Staging", "Stopping", "Starting"):  # A rollback may have replaced the request for a while.
+        return observed.progress is not None and observed.id in observed.history
     return status.phase == "RollingBack"
 
 
@@ -132,6 +134,16 @@ def _check_cluster_exists(observed: Observation) -> Outcome:
         "If you create it, this restore runs while it is still empty."
     )
     return Problem(reason=RestoreReason.CLUSTER_NOT_FOUND, message=message)
+
+
+def _keep_rollback_rejected(observed: Observation) -> Outcome:
+    """Keep a rejection until `spec.rollback` is unset. Withdraw its request, which hides the restore's progress."""
+    restore, request = observed.restore, observed.request
+    if not restore.spec.rollback or restore.status.rollback != "Rejected" or restore.is_for_migration:
+        return None
+    steps = (set_request(observed, None),) if request and request.rollback else ()
+    problem = Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=restore.status.message or "")
+    return Plan(steps=steps, problem=problem)
 
 
 def _check_cluster_blocked(observed: Observation) -> Outcome:
@@ -360,8 +372,8 @@ def _submit_request(observed: Observation) -> Outcome:
 _RULES: tuple[Rule, ...] = (
     _skip_finished_request,
     consent.check_expiry,
-    consent.keep_rollback_rejected,
     _check_cluster_exists,
+    _keep_rollback_rejected,
     consent.check_cluster_active,
     _check_cluster_blocked,
     consent.check_same_data,

@@ -131,10 +131,6 @@ def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | N
         return Problem(reason=RestoreReason.SUPERSEDED, message=message)
     if request.only_if_empty and has_had_writes(state):
         return Problem(reason=RestoreReason.SUPERSEDED, message="The cluster got data after the request.")
-    # The EtcdRestore relies on the status, which can lag. Only the requests of a migration or a bootstrap never expire.
-    if request.expires_at and state.applied.is_hibernated and state.observed.cluster.spec.hibernation.enabled:
-        message = "The cluster was hibernated. Resume it, and make a new request."
-        return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)
     return None
 
 
