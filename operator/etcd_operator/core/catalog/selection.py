@@ -253,12 +253,16 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
 
 def _describe_last_backup(catalog: Catalog, query: Query) -> str:
     """Name the cluster's last backup before the target time if no window has it, as when its segments have expired."""
-    time = query.target.time
-    own = (Base.of(backup) for backup in catalog.bases if backup.cluster_key == query.cluster.key)
-    earlier = [base for base in own if time and base.usable_from <= time]
-    if not earlier or any(window.end >= earlier[-1].usable_from for window in find_windows(earlier, catalog.recording)):
+    time, cluster = query.target.time, query.cluster.key
+    own = (backup for backup in catalog.bases if backup.cluster_key == cluster)
+    earlier = [backup for backup in own if time and Base.of(backup).usable_from <= time]
+    if not earlier:
         return ""
-    return f"The last backup before that time is {earlier[-1].name}, from {timestamp(earlier[-1].completed_at)}."
+    last, windows = earlier[-1], find_windows(list(map(Base.of, earlier)), catalog.recording)
+    if any(window.end >= Base.of(last).usable_from for window in windows):
+        return ""
+    facts = f"cluster ID {last.cluster_id}, {last.keys} keys, {last.started_at}"
+    return f"The last backup of {cluster} before that time is {last.name} ({facts})."
 
 
 def _name_advice(query: Query) -> str:

@@ -476,7 +476,8 @@ def test_refused_time_names_the_last_own_backup_outside_a_window(minute: int, ex
     backups = (backup("a1", 20, 100, name=name_at(0)), backup("a1", 60, 200), backup("a1", 120, 300))
     stored = catalog(*backups, segments("a1", 101, 110, 20, 30), backup("b1", 125, 5, cluster="b"))
     message = refusal(stored, query(name=name, target=Target(time=at(minute)))).message
-    assert re.findall(r"last backup before that time is (\S+),", message) == ([name_at(expected)] if expected else [])
+    named = re.findall(r"last backup of ns/a before that time is (\S+) \(cluster ID a1, 100 keys", message)
+    assert named == ([name_at(expected)] if expected else [])
 
 
 def test_time_in_two_histories_needs_a_name() -> None:
