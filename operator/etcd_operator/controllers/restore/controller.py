@@ -42,8 +42,8 @@ class EtcdRestoreController(BaseController[Memory]):
         try:
             await Executor.of(self._context, memory, raw).execute(plan.steps)
         except RejectedError as rejected:
-            if observed.has_ended:
-                raise  # A final status does not change.
+            if observed.has_ended or observed.restore.status.rollback == "Rejected":
+                raise  # A final status does not change, and neither does a rejection.
             plan = Plan(problem=rejected.problem)
         if observed.has_ended:
             if not memory.terminating and not observed.is_failure_unrecorded:

@@ -46,7 +46,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         message = problem.message
         is_blocked = not problem.transient
     else:
-        phase = reason = progress.phase if progress else "Pending"
+        phase = reason = _reported_phase(observed)
         message = _progress_message(observed, snapshot)
         is_blocked = bool(progress and progress.error)
         if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
@@ -71,6 +71,14 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
     )
 
 
+def _reported_phase(observed: Observation) -> str:
+    """Return the phase in the EtcdCluster's status, unless that still describes a rollback that it has refused."""
+    progress = observed.progress
+    if progress and progress.reason == ROLLBACK_FAILED and not progress.cluster_id:
+        return observed.restore.status.phase or "Pending"
+    return progress.phase if progress else "Pending"
+
+
 def _expires_at(observed: Observation, phase: str, reason: str) -> datetime | None:
     """Return `status.expiresAt`. A rollback keeps it until the field is unset, so that it is not renewed."""
     if not observed.restore.spec.rollback:
@@ -91,8 +99,9 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     reason, message = restored.reason, restored.message
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
-    elif status.phase == "Failed" and status.rollback == "Rejected" and observed.progress:
-        reason, message = "Failed", observed.progress.message
+    elif status.phase == "Failed" and status.rollback == "Rejected":
+        reason = "Failed"
+        message = observed.progress.message if observed.progress else "The restore failed."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
     update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
     if status.rollback == "Rejected":

@@ -447,20 +447,36 @@ def test_starting_restore_completes_after_its_rollback_is_rejected(world: World,
     assert_only_a_new_request_rolls_back(world, world.cluster_id)
 
 
-@pytest.mark.parametrize("has_expired", [False, True])
-def test_starting_restore_continues_after_its_rollback_is_unset(world: World, has_expired: bool) -> None:
+@pytest.mark.parametrize("rollback", ["submitted", "expired", "rejected"])
+def test_starting_restore_continues_after_its_rollback_is_unset(world: World, rollback: str) -> None:
     restore_without_starting(world)
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     reconcile_restores(world)
-    if has_expired:
+    if rollback != "submitted":
         world.tick(DAY_SECONDS)
+        world.reconcile()
+    if rollback == "rejected":
         run(world, 5)
     world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
     run(world, 5)
-    assert status(world)["phase"] == "Starting"
+    world.store.create(restore_manifest("next"))
+    run(world, 5)
+    assert (status(world)["phase"], reason(world, "next")) == ("Starting", "WaitingForOtherRestore")
     world.kubernetes.nodes.unschedulable.clear()
     run(world)
     assert status(world)["phase"] == "Completed"
+
+
+def test_rejection_survives_a_denied_withdrawal_of_the_rollback(world: World) -> None:
+    restore_without_starting(world)
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    reconcile_restores(world)
+    world.tick(DAY_SECONDS)
+    world.operator.kube.denied["patch EtcdCluster"] = Forbidden(status=403, reason="Forbidden", message="denied")
+    run(world, 2)
+    for _ in range(2):
+        world.operator.run(key=Key("EtcdRestore", "ns", "one"))
+        assert (status(world)["phase"], status(world).get("rollback")) == ("Starting", "Rejected")
 
 
 def test_rejected_rollback_does_not_complete_a_skipped_restore(world: World) -> None:

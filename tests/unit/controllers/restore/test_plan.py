@@ -63,11 +63,12 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
-def test_failure_is_reported_again_when_a_rejected_rollback_is_unset() -> None:
+@pytest.mark.parametrize(("state", "message"), [("Failed", "Cluster progress."), ("", "The restore failed.")])
+def test_failure_is_reported_again_when_a_rejected_rollback_is_unset(state: str, message: str) -> None:
     rejection = {**CONDITION, "reason": "CannotRollBack", "message": "The cluster was paused."}
     status = {"phase": "Failed", "rollback": "Rejected", "observedGeneration": 0, "conditions": [rejection]}
-    refreshed = refresh_finished_status(restore_observation(cluster(state="Failed"), status=status))
-    assert (refreshed.phase, refreshed.message, refreshed.rollback) == ("Failed", "Cluster progress.", None)
+    refreshed = refresh_finished_status(restore_observation(cluster(state=state), status=status))
+    assert (refreshed.phase, refreshed.message, refreshed.rollback) == ("Failed", message, None)
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent
-from etcd_operator.controllers.restore.plan.steps import set_request, submit
+from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.planned_restore import PlannedRestore
@@ -119,8 +119,6 @@ def _has_started(observed: Observation) -> bool:
     status = observed.restore.status
     if observed.request or status.completed_at or status.phase in FINISHED_RESTORE_PHASES:
         return True
-    if status.phase in ("Staging", "Stopping", "Starting"):  # A rollback may have replaced the request for a while.
-        return observed.progress is not None and observed.id in observed.history
     return status.phase == "RollingBack"
 
 
@@ -138,12 +136,11 @@ def _check_cluster_exists(observed: Observation) -> Outcome:
 
 def _keep_rollback_rejected(observed: Observation) -> Outcome:
     """Keep a rejection until `spec.rollback` is unset. Withdraw its request, which hides the restore's progress."""
-    restore, request = observed.restore, observed.request
+    restore = observed.restore
     if not restore.spec.rollback or restore.status.rollback != "Rejected" or restore.is_for_migration:
         return None
-    steps = (set_request(observed, None),) if request and request.rollback else ()
     problem = Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=restore.status.message or "")
-    return Plan(steps=steps, problem=problem)
+    return Plan(steps=withdraw_rollback(observed), problem=problem)
 
 
 def _check_cluster_blocked(observed: Observation) -> Outcome:
@@ -174,7 +171,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
     Canceling a rollback before its cutover preserves the writes made since the restore.
     """
     if not observed.restore.spec.rollback:
-        return Plan(steps=(set_request(observed, None),)) if observed.request and observed.request.rollback else None
+        return Plan(steps=steps) if (steps := withdraw_rollback(observed)) else None
     if observed.request and observed.request.rollback:
         return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
