@@ -19,7 +19,7 @@ from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timelin
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import from_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest, find_windows
-from etcd_operator.core.helper.protocol import ErrorCode, Failed
+from etcd_operator.core.helper.protocol import MAX_ERROR_BYTES, ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import list_names, sentences
 from etcd_operator.core.undelete.deletions import DeletionQuery
@@ -87,6 +87,7 @@ class Candidate:
     Attributes:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
         name, keys, is_safety_snapshot: Those of the base. `name` is "" if the history has no usable backup.
+        is_time_exact: False for a revision in the middle of the recording, whose time only its segment shows.
     """
 
     cluster_id: str
@@ -97,6 +98,7 @@ class Candidate:
     keys: int = 0
     needs_replay: bool = False
     is_safety_snapshot: bool = False
+    is_time_exact: bool = True
 
     @classmethod
     def of(cls, point: Point) -> Self:
@@ -189,7 +191,8 @@ def _describe_point(point: Point, query: Query) -> str:
 
 def _describe_candidate(candidate: Candidate, query: Query) -> str:
     origin = "" if candidate.cluster in ("", query.cluster.key) else f" of {candidate.cluster}"
-    facts = f"Cluster ID {candidate.cluster_id}{origin}, until {timestamp(candidate.time)}"
+    until = "until" if candidate.is_time_exact else "until at least"
+    facts = f"Cluster ID {candidate.cluster_id}{origin}, {until} {timestamp(candidate.time)}"
     if not candidate.name:
         return f"{facts}: no usable backup."
     if candidate.is_safety_snapshot:
@@ -256,10 +259,10 @@ def _describe_last_backup(catalog: Catalog, query: Query) -> str:
     time, cluster = query.target.time, query.cluster.key
     own = (backup for backup in catalog.bases if backup.cluster_key == cluster)
     earlier = [backup for backup in own if time and Base.of(backup).usable_from <= time]
-    if not earlier:
+    if time is None or not earlier:
         return ""
     last, windows = earlier[-1], find_windows(list(map(Base.of, earlier)), catalog.recording)
-    if any(window.end >= Base.of(last).usable_from for window in windows):
+    if any(window.start <= time and Base.of(last).usable_from <= window.end for window in windows):
         return ""
     facts = f"cluster ID {last.cluster_id}, {last.keys} keys, {last.started_at}"
     return f"The last backup of {cluster} before that time is {last.name} ({facts})."
@@ -343,11 +346,30 @@ def _lacks_base(catalog: Catalog, timelines: Timelines, head: Timeline) -> bool:
 def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timeline], now: datetime) -> Failed:
     """Name the writes that cannot be restored, and offer what would be the latest without them."""
     cause = _describe_missing_base(heads)
-    remaining = _select_latest(catalog.without_segments_of({head.name for head in heads}), query, now)
-    if isinstance(remaining, Failed):
-        return replace(remaining, message=sentences(cause, remaining.message))
-    offer = f"This is the latest point without those writes. {_describe_point(remaining, query)}"
-    return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, offer)
+    if not catalog.backups:
+        advice = "The store has no backup. Use another source. To start empty, use another prefix or path."
+        return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, advice)
+    catalog = catalog.without_segments_of({head.name for head in heads})
+    refusal = _select_latest(catalog, query, now)
+    if isinstance(refusal, Point):
+        offer = f"This is the latest point without those writes. {_describe_point(refusal, query)}"
+        refusal = _refuse(ErrorCode.TARGET_NOT_RESTORABLE, offer)
+    message = sentences(cause, refusal.message)
+    if any(not head.cluster for head in heads):  # Nothing says which data these timelines started with.
+        message = sentences(message, _describe_rollback(catalog, query, room=MAX_ERROR_BYTES - len(message) - 1))
+    return replace(refusal, message=message)
+
+
+def _describe_rollback(catalog: Catalog, query: Query, *, room: int) -> str:
+    """Offer the data that the last restore replaced. A command that exceeds `room` characters would be cut off."""
+    timelines = Timelines.of(catalog, query.cluster)
+    heads = timelines.heads()
+    backups = catalog.of_timeline(heads[0].name).manifests if len(heads) == 1 else []
+    if not backups or (replaced := timelines.replaced_by(heads[0], backups[-1].history)) is None:
+        return ""
+    candidate = describe_histories(catalog, query, [replaced])
+    offer = f"If the last restore was rolled back, choose this instead. {candidate}"
+    return offer if len(offer) <= room else f"After a rollback, choose cluster ID {replaced.cluster_id} instead."
 
 
 def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
@@ -380,7 +402,11 @@ def _check_planned_restore(
     elif (source.base.cluster_id, source.revision) == (point.base.cluster_id, point.revision):
         return None
     else:
-        alternatives = f"Choose one. The first candidate is what it was restoring. {_describe_point(source, query)}"
+        restored = replace(Candidate.of(source), is_time_exact=not source.needs_replay)
+        alternatives = sentences(
+            "The first candidate is what it was restoring, and the second is what it was replacing. Choose one.",
+            _describe_candidate(restored, query),
+        )
     cause = f"A restore began to replace the latest data ({planned.request}), and no later backup shows its outcome."
     return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, alternatives, _describe_point(point, query))
 

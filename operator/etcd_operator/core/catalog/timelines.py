@@ -12,7 +12,7 @@ A timeline that has not ended is a *head*. "The latest" has a meaning only if th
 timelines are never compared, because the revision bump of a restore follows the clock.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Self
@@ -148,6 +148,16 @@ class Timelines:
         if self._fork_of(ancestors[-1]) or any(item.has_data for item in ancestors) or self.accepted_at(head):
             return None
         return next((item for item in reversed(self.all) if item.has_data and item.may_belong_to(head.cluster)), None)
+
+    def replaced_by(self, head: Timeline, history: Iterable[str]) -> Timeline | None:
+        """Return where a rollback of the head would lead, if it began with a restore in place.
+
+        `history` is that of one of its backups. Unlike `histories`, it lacks the entries of earlier EtcdClusters.
+        """
+        fork, former_ids = self._fork_of(head), former_cluster_ids(history)
+        if fork is None or fork.revision is None:
+            return None
+        return next((timeline for timeline in reversed(self.all) if timeline.cluster_id in former_ids), None)
 
     def accepted_at(self, timeline: Timeline) -> datetime | None:
         """Return the last time at which the user accepted the data of the timeline or of an ancestor."""

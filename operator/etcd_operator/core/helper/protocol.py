@@ -13,7 +13,7 @@ from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 
 RESULT_VERSION: Final = 1
 #: The kubelet truncates a termination message at 4 KiB, and divides 12 KiB among all containers of a pod.
-_MAX_ERROR_BYTES: Final = 1500
+MAX_ERROR_BYTES: Final = 1500
 
 #: The name of a data directory has this suffix until the restore into it is complete. See `agent.restore.stage`.
 STAGING_SUFFIX: Final = ".staging"
@@ -128,7 +128,7 @@ class Failed:
 
     def to_json(self) -> str:
         """Encode the termination message. A long error is truncated."""
-        message = self.message.encode(errors="replace")[:_MAX_ERROR_BYTES].decode(errors="ignore")
+        message = self.message.encode(errors="replace")[:MAX_ERROR_BYTES].decode(errors="ignore")
         return _encode(error={"code": self.code, "message": message, "retryable": self.retryable})
 
 

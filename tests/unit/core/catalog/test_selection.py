@@ -243,6 +243,26 @@ def test_writes_of_a_timeline_without_a_base_are_not_skipped(cluster: KnownClust
     assert "continues another" not in message
 
 
+@pytest.mark.parametrize("is_held", [False, True])
+def test_rollback_without_a_base_offers_the_data_that_the_restore_replaced(is_held: bool) -> None:
+    history = forked("a1", 200, "c1", 95, replaced="a1")
+    restored = backup("c1", 96, 9000, history=history, keys=3 if is_held else 100)
+    stored = catalog(*PRODUCTION, restored, segments("c2", 9901, 9905, 100, 101))
+    assert candidates(stored)[-2:] == [(name_at(96), 9000), (name_at(60), 300)]
+    known = query("c2", history + forked("c1", None, "c2", 99, replaced="c1"))
+    assert "rolled back" not in refusal(stored, known).message
+
+
+@pytest.mark.parametrize("history", [forked("a1", 300, "c1", 95), forked("a1", None, "c1", 95, replaced="a1")])
+def test_data_before_a_rebuild_or_a_recovery_is_not_offered_again(history: tuple[str, ...]) -> None:
+    stored = catalog(*PRODUCTION, backup("c1", 96, 9000, history=history), segments("c2", 9901, 9905, 100, 101))
+    assert candidates(stored) == [(name_at(96), 9000)]
+
+
+def test_cluster_that_was_lost_before_any_backup_is_told_how_to_start_empty() -> None:
+    assert "To start empty, use another prefix" in refusal(catalog(PRODUCTION[2])).message
+
+
 def test_timeline_without_a_base_hides_no_other_history() -> None:
     stored = catalog(*PRODUCTION, *DRILL, segments("c1", 9001, 9005, 100, 101), segments("c2", 9901, 9905, 102, 103))
     assert candidates(stored) == [(name_at(61), 9100), (name_at(60), 300)]
@@ -287,6 +307,11 @@ def test_writes_without_a_base_hide_no_other_candidate() -> None:
     only_snapshot = catalog(safety_snapshot(), recorded)
     assert candidates(only_snapshot) == [(name_at(90), 300)]
     assert "writes of cluster ID c1" in refusal(only_snapshot).message
+
+
+def test_time_of_a_restore_in_the_middle_of_the_recording_is_not_given_as_exact() -> None:
+    message = refusal(catalog(*PRODUCTION, safety_snapshot())).message
+    assert re.findall(r"until (at least )?20", message) == ["at least ", ""]
 
 
 def test_safety_snapshot_among_several_histories_is_labeled() -> None:
@@ -474,7 +499,12 @@ def test_target_starts_from_the_last_base_before_it() -> None:
 @pytest.mark.parametrize(("minute", "expected"), [(10, None), (40, None), (80, 60), (130, 120)])
 def test_refused_time_names_the_last_own_backup_outside_a_window(minute: int, expected: int | None, name: str) -> None:
     backups = (backup("a1", 20, 100, name=name_at(0)), backup("a1", 60, 200), backup("a1", 120, 300))
-    stored = catalog(*backups, segments("a1", 101, 110, 20, 30), backup("b1", 125, 5, cluster="b"))
+    windows = (
+        segments("a1", 101, 110, 20, 30),
+        replace(segments("a1", 111, 290, 0, 0), since_ms=0, until_ms=0),
+        segments("a1", 291, 295, 90, 100),
+    )
+    stored = catalog(*backups, *windows, backup("b1", 125, 5, cluster="b"))
     message = refusal(stored, query(name=name, target=Target(time=at(minute)))).message
     named = re.findall(r"last backup of ns/a before that time is (\S+) \(cluster ID a1, 100 keys", message)
     assert named == ([name_at(expected)] if expected else [])
