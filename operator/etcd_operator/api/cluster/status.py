@@ -192,6 +192,8 @@ class ClusterInternal(ApiModel):
     """The issuers and provided CAs that the cluster uses or requests. Omitted if it has only managed CAs."""
     restart_started_at: Time | None = None
     """Time when the current rolling restart began. Omitted while a member's pod or volume has a known problem."""
+    spec_observed_at: Time | None = None
+    """Time when the operator first saw the generation in status.observedGeneration."""
 
 
 class EtcdClusterStatus(ResourceStatus):
@@ -295,8 +297,12 @@ class EtcdClusterStatus(ResourceStatus):
     @property
     def is_down_for_hibernation(self) -> bool:
         """Whether clients cannot write because of a hibernation. False while a requested hibernation is refused."""
-        is_available = any(entry.type == "Available" and entry.status == "True" for entry in self.conditions)
-        return self.phase in ("Hibernating", "Hibernated", "Resuming") and not is_available
+        return self.phase in ("Hibernating", "Hibernated", "Resuming") and not self.is_available
+
+    @property
+    def is_available(self) -> bool:
+        """Whether clients can write."""
+        return any(entry.type == "Available" and entry.status == "True" for entry in self.conditions)
 
     @property
     def is_settled(self) -> bool:

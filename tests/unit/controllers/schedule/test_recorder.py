@@ -15,7 +15,7 @@ from etcd_operator.api.cluster.status import Bootstrap, EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem, plan_recorder
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, last_test_result, plan_replay_test
-from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, validated_timetable
+from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.store_check import checked_store
 from etcd_operator.controllers.schedule.resources import liveness_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
@@ -24,6 +24,7 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
+from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.core.steps import Apply, MergePatch
@@ -70,14 +71,34 @@ def test_delay_doubles_with_each_unusable_base_that_stays_in_the_store(
         assert bool(find_extra_base(recording_until(200, *failed))) == is_due
 
 
+@pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize(("restored_seconds_ago", "is_due"), [(5, True), (15, False)])
-def test_backup_that_failed_in_the_disaster_does_not_delay_the_base_of_the_restored_data(
-    restored_seconds_ago: int, is_due: bool
+def test_backup_from_the_disaster_does_not_delay_the_base_of_the_restored_data(
+    restored_seconds_ago: int, is_due: bool, is_running: bool
 ) -> None:
-    observed = recording_until(200, *backup_series(1, last=NOW - timedelta(seconds=10), state="failed"))
+    (backup,) = backup_series(1, last=NOW - timedelta(seconds=10), state="failed")
+    observed = recording_until(200, replace(backup, running=is_running))
     bootstrap = Bootstrap(cluster_id="e1", id="d2", recorded_at=NOW - timedelta(seconds=restored_seconds_ago))
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"bootstrap": bootstrap}))
     assert bool(find_extra_base(observed)) == is_due
+
+
+@pytest.mark.parametrize("phase", ["Starting", "RollingBack"])
+@pytest.mark.parametrize(
+    ("switched_to", "available", "is_due"), [("e1", "True", True), ("e1", "False", False), (None, "True", False)]
+)
+def test_restored_data_gets_its_base_as_soon_as_clients_can_write(
+    phase: str, switched_to: str | None, available: str, is_due: bool
+) -> None:
+    observed = recording_until(200)
+    status = as_json(observed.cluster) | {
+        "restore": {"id": "r", "phase": phase, "message": "m", "since": NOW, "clusterID": switched_to},
+        "conditions": [
+            {"type": "Available", "status": available, "reason": "R", "message": "m", "lastTransitionTime": NOW}
+        ],
+    }
+    observed = replace(observed, cluster=EtcdClusterStatus.model_validate(status))
+    assert bool(plan_run(observed, validated_timetable(observed.schedule)).steps) == is_due
 
 
 async def passes_liveness_probe(port: int) -> bool:

@@ -130,10 +130,18 @@ def _describe_obstacle(schedule: EtcdBackupSchedule, obstacle: _Obstacle) -> str
 
 def find_extra_base(observed: Observation) -> Run | None:
     """Return a backup if the recording has no sufficient base, the last one is lost, or a restore has ended."""
-    if observed.running_backups or not _needs_base(observed):
+    if any(not _is_of_earlier_data(observed, backup) for backup in observed.running_backups):
+        return None
+    if not _needs_base(observed):
         return None
     not_before = next_base_time(observed)
     return Run(scheduled_at=observed.at, is_extra=True) if not_before is None or not_before <= observed.at else None
+
+
+def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
+    """A backup that failed in the outage, or still retries, must not leave the restored data without a base."""
+    recorded_at = observed.cluster.bootstrap.recorded_at if observed.cluster.bootstrap else None
+    return recorded_at is not None and backup.created_at < recorded_at
 
 
 def _needs_base(observed: Observation) -> bool:
@@ -166,9 +174,8 @@ def next_base_time(observed: Observation) -> datetime | None:
     last = observed.backups[-1] if observed.backups else None
     if last is None or not _needs_base(observed):
         return None
-    bootstrap = observed.cluster.bootstrap
-    if bootstrap and bootstrap.recorded_at and last.created_at < bootstrap.recorded_at:
-        return None  # A backup that failed in the outage must not leave the restored data without a base.
+    if _is_of_earlier_data(observed, last):
+        return None
     if not last.good:
         # Retention keeps a backup that is stored but corrupt or unverified. Repeating it would fill the store.
         unusable = takewhile(lambda item: not item.good, observed.backups[::-1])

@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from etcd_operator.api.cluster.restore import RestoreProgress
+from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.backups import build_backup
 from etcd_operator.controllers.schedule.plan.catalog import find_pause
@@ -39,8 +41,7 @@ def plan_run(observed: Observation, timetable: Timetable) -> Plan:
     run = find_due_run(observed, timetable) or find_extra_base(observed)
     if not isinstance(run, Run):
         return Plan(problem=run)
-    restore = observed.cluster.restore
-    if restore and restore.phase in ("Stopping", "Starting", "RollingBack"):  # The cluster ID is about to change.
+    if (restore := observed.cluster.restore) and _is_switching(observed.cluster, restore):
         problem = run_not_started(sentences("The next backup is waiting for a restore to finish.", restore.message))
         return Plan(problem=problem, requeue_after=RESTORE_POLL_SECONDS)
     manifest = build_backup(observed.schedule, run)
@@ -48,6 +49,15 @@ def plan_run(observed: Observation, timetable: Timetable) -> Plan:
     replaced = [f"EtcdBackup {name} replaces {old.name}, which has not finished. {old.message}" for old in run.replaces]
     event = Event(type="Normal", reason="BackupReplaced", message=sentences(*replaced)) if replaced else None
     return Plan(steps=(Create(manifest=manifest, event=event),))
+
+
+def _is_switching(cluster: EtcdClusterStatus, restore: RestoreProgress) -> bool:
+    """Whether the cluster ID is about to change, or clients cannot write to the restored data yet.
+
+    A restore completes only with all members. The writes of the clients must not wait that long for their backup.
+    """
+    is_serving = restore.cluster_id is not None and cluster.is_available
+    return restore.phase in ("Stopping", "Starting", "RollingBack") and not is_serving
 
 
 def obsolete_backups(observed: Observation, timetable: Timetable) -> list[BackupRecord]:
