@@ -4181,6 +4181,11 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
+                    specObservedAt:
+                      description: Time when the operator first saw the generation in status.observedGeneration.
+                      type: string
+                      format: date-time
+                      maxLength: 64
                 conditions:
                   description: |-
                     Conditions of the cluster.

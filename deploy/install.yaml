@@ -6147,6 +6147,11 @@ spec:
                     format: date-time
                     maxLength: 64
                     type: string
+                  specObservedAt:
+                    description: Time when the operator first saw the generation in status.observedGeneration.
+                    format: date-time
+                    maxLength: 64
+                    type: string
                 type: object
               keyPrefixes:
                 description: Owners of key prefixes, as recorded in etcd. A binding from another namespace cannot

@@ -81,6 +81,7 @@ def test_safety_snapshot_must_have_the_previewed_keys(snapshot_status: dict[str,
         ({"phase": None, "cluster": {"status": {"bootstrap": None}}}, "Failed", "ClusterNotReady"),
         ({"cluster": {"status": {"bootstrap": {"clusterID": "c2"}}}}, "Failed", "Superseded"),
         ({"cluster": {"spec": {"paused": True}}}, "Failed", "ClusterInactive"),
+        ({"cluster": {"spec": {"hibernation": {"enabled": True}}}}, "Failed", "ClusterInactive"),
         ({"cluster": {"status": {"phase": "Hibernated", "conditions": []}}}, "Failed", "ClusterInactive"),
         ({"cluster": {"status": {"phase": "Restoring"}}}, "Restoring", "ClusterNotReady"),
         ({"cluster": {"status": {"phase": "Recovering"}}}, "Restoring", "ClusterNotReady"),
@@ -105,29 +106,31 @@ def test_no_pod_writes_keys_unless_it_is_safe(changes: dict[str, Any], phase: st
     assert outcome(observe(**changes)) == (phase, reason)
 
 
-def set_at(field: str, seconds: int) -> Manifest:
-    """Return the metadata of an object whose spec received the field at this offset from `NOW`."""
-    time = timestamp(NOW + timedelta(seconds=seconds))
-    return {"managedFields": [{"time": time, "fieldsV1": {"f:spec": {f"f:{field}": {}}}}]}
+def spec_observed(seconds_ago: int) -> Manifest:
+    """Return the patch for a cluster whose current spec the operator first saw at this time."""
+    internal = {"specObservedAt": timestamp(NOW - timedelta(seconds=seconds_ago))}
+    return {"metadata": {"generation": 3}, "status": {"observedGeneration": 3, "internal": internal}}
 
 
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
         ({}, "ClusterInactive"),
-        ({"cluster": {"metadata": set_at("paused", -61)}}, "Restoring"),
+        ({"cluster": spec_observed(61) | {"metadata": {"generation": 4}}}, "ClusterInactive"),
+        ({"cluster": spec_observed(61)}, "Restoring"),
         ({"status": {"observedGeneration": 2}}, "Restoring"),
         ({"phase": "Snapshotting"}, "Restoring"),
         ({"spec": {"confirm": "typo"}}, "AwaitingConfirmation"),
     ],
-    ids=["resumed later", "resumed earlier", "seen", "started", "typo"],
+    ids=["resumed later", "resume not seen", "resumed earlier", "seen", "started", "typo"],
 )
 def test_confirmation_from_an_unseen_pause_writes_no_keys(changes: dict[str, Any], reason: str) -> None:
+    manager = {"time": timestamp(NOW - timedelta(seconds=60)), "fieldsV1": {"f:spec": {"f:confirm": {}}}}
     unseen = {
         "phase": "AwaitingConfirmation",
-        "metadata": {**set_at("confirm", -60), "generation": 2},
+        "metadata": {"managedFields": [manager], "generation": 2},
         "status": {"observedGeneration": 1},
-        "cluster": {"metadata": set_at("paused", -30)},
+        "cluster": spec_observed(1),
     }
     assert outcome(observe(**unseen | changes))[1] == reason
 

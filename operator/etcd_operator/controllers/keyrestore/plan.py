@@ -14,12 +14,12 @@ from etcd_operator.controllers.keyrestore.resources import expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restorable import lifetime_of
+from etcd_operator.core.backup.restorable import describe_inactivity, lifetime_of
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
-from etcd_operator.core.kube.managed_fields import field_set_at, may_have_missed_spec
+from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
@@ -163,13 +163,10 @@ def _check_cluster_active(observed: Observation) -> KeyRestorePlan | None:
     cluster = observed.cluster
     assert cluster is not None
     confirmed_at = field_set_at(observed.restore.metadata, "spec", "confirm", now=observed.at)
-    if cluster.spec.paused:
-        inactivity = "was paused"
-    elif cluster.status.is_down_for_hibernation:
-        inactivity = "was hibernated"
-    elif _is_newly_confirmed(observed) and may_have_missed_spec(cluster.metadata, confirmed_at, observed.at):
-        inactivity = "changed after the confirmation, and may have been paused"
-    else:
+    inactivity = describe_inactivity(cluster, confirmed_at if _is_newly_confirmed(observed) else None, observed.at)
+    if inactivity is None and cluster.status.is_down_for_hibernation:
+        inactivity = "had not resumed yet"
+    if inactivity is None:
         return None
     cause = f"EtcdCluster {cluster.metadata.name} {inactivity}. Resume the cluster if necessary, and try again."
     return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from etcd_operator.api.backup import EtcdBackup, EtcdBackupStatus
 from etcd_operator.api.base import Condition
 from etcd_operator.api.cluster.restore import RestoreRequest
-from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS
+from etcd_operator.api.cluster.spec import DEFAULT_VERSION, MIN_UPGRADE_VERSIONS, SUPPORTED_MINORS, EtcdCluster
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.restore import DEFAULT_RESTORE_LIFETIME, MAX_RESTORE_LIFETIME, RestoreSource
 from etcd_operator.api.units import Duration
@@ -36,6 +36,8 @@ STALLED_BACKUP_REASONS = (
     BackupReason.CONNECTING,
     BackupReason.RETRYING,
 )
+#: A running operator reads a new request within this time.
+PROMPT_READ = timedelta(seconds=5)
 
 
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
@@ -180,6 +182,29 @@ def _recommended_version(version: str) -> str:
         return DEFAULT_VERSION
     _, recommended = MIN_UPGRADE_VERSIONS[minor_number(version)]
     return recommended
+
+
+def describe_inactivity(cluster: EtcdCluster, new_request_at: datetime | None, now: datetime) -> str | None:
+    """Return why a request to change the data must end. Whoever resumes a cluster does not expect to lose data.
+
+    Args:
+        new_request_at: When the request was made, if the operator is reading it for the first time. One that is read
+            promptly counts as made with the current spec, because one `kubectl apply` can change both.
+
+    Returns:
+        The predicate of a sentence about the cluster, in the past tense because the status that has it is final.
+    """
+    if cluster.spec.hibernation.enabled:  # The members can stop before the status shows that.
+        return "had spec.hibernation enabled"
+    if cluster.spec.paused:
+        return "was paused"
+    if new_request_at is None or now - new_request_at <= PROMPT_READ:
+        return None
+    is_observed = cluster.status.observed_generation == cluster.metadata.generation
+    observed_at = cluster.status.internal.spec_observed_at if is_observed else now
+    if observed_at and observed_at >= new_request_at:
+        return "has changed, and may have been paused when the request was made"
+    return None
 
 
 def lifetime_of(requested: Duration | None, source: RestoreSource | None) -> Duration:

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
-from typing import Any
 
 import pytest
 
@@ -74,12 +73,6 @@ def set_field_time(world: World, kind: str, name: str, spec_fields: Manifest) ->
     """Record, as the API server does, that a client has just set these fields."""
     entry = {"manager": "kubectl", "time": timestamp(world.now), "fieldsV1": {"f:spec": spec_fields}}
     world.edit(kind, name, {"metadata": {"managedFields": [entry]}})
-
-
-def apply_dated(world: World, **fields: Any) -> None:
-    """Apply a spec of one member, and record the time of the change."""
-    world.apply(spec(members=1, **fields))
-    set_field_time(world, "EtcdCluster", "a", {"f:members": {}})
 
 
 @contextmanager
@@ -239,11 +232,11 @@ def test_resuming_a_cluster_does_not_start_a_restore(world: World, stopped: Mani
 def test_restore_from_a_pause_does_not_run_if_the_operator_was_down(
     world: World, stopped: Manifest, is_pause_seen: bool, seconds_until_resume: int
 ) -> None:
-    apply_dated(world, **stopped)
+    world.apply(spec(members=1, **stopped))
     run(world, 10 if is_pause_seen else 0)
     world.store.create(restore_manifest("one"))
     world.tick(seconds_until_resume)
-    apply_dated(world)
+    world.apply(spec(members=1))
     world.tick(15)
     world.operator.restart()
     assert_never_runs(world, "ClusterInactive")
@@ -281,16 +274,17 @@ def test_restore_from_a_pause_does_not_run_after_the_cluster_is_repaired(world: 
 
 @pytest.mark.parametrize("edit", ["before the request", "with the request", "after it was seen"])
 def test_ordinary_edit_of_the_cluster_does_not_end_a_restore(world: World, edit: str) -> None:
+    edited = spec(members=1, healing={"replaceAfter": "10m"})
     if edit == "before the request":
-        apply_dated(world)
-        world.tick(1)
+        world.apply(edited)
+        run(world, 1)
     world.store.create(restore_manifest("one", safetySnapshot=True))
     world.tick(60 if edit == "before the request" else 1)
     if edit == "with the request":
-        apply_dated(world)
+        world.apply(edited)
     run(world, 3, seconds=10)
     if edit == "after it was seen":
-        apply_dated(world)
+        world.apply(edited)
     run(world, 3, seconds=10)
     assert reason(world) == "Snapshotting"
 
@@ -399,13 +393,16 @@ def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: W
     world.store.create(restore_manifest("one"))
     run(world, until=lambda: status(world).get("phase") == "Completed")
     cluster_id = world.cluster_id
-    apply_dated(world, paused=is_paused)
+    world.apply(spec(members=1, paused=is_paused))
     run(world, 10)
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
     world.tick(15)
     if is_paused:
-        apply_dated(world)
+        world.apply(spec(members=1))
+    world.tick(15)
+    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})  # The same client adds an annotation.
+    world.tick(15)
     world.operator.restart()
     run(world)
     if is_paused:
@@ -417,11 +414,11 @@ def test_rollback_from_an_unseen_pause_does_not_run_if_the_status_missed_the_swi
     world.store.create(restore_manifest("one"))
     run(world, until=lambda: status(world).get("phase") == "Stopping")
     world.settle()
-    apply_dated(world, paused=True)
+    world.apply(spec(members=1, paused=True))
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
     set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
     world.tick(15)
-    apply_dated(world)
+    world.apply(spec(members=1))
     assert_only_a_new_request_rolls_back(world, world.cluster_id)
 
 

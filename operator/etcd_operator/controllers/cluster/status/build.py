@@ -131,7 +131,9 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         restore=_restore(state, restore, outcome),
         restore_history=reported_history(state, restore),
         internal=ClusterInternal(
-            ca_reservations=ca_reservations(state) or None, restart_started_at=restart_started_at(state)
+            ca_reservations=ca_reservations(state) or None,
+            restart_started_at=restart_started_at(state),
+            spec_observed_at=_spec_observed_at(state),
         ),
         conditions=conditions(
             (ready, available, progressing, degraded, up_to_date, *filter(None, (warning, deletion))),
@@ -176,6 +178,13 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
         if state.membership.quorum is not Quorum.HEALTHY:
             frozen.append("quorum_lost")
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
+
+
+def _spec_observed_at(state: ClusterState) -> datetime | None:
+    cluster = state.observed.cluster
+    if cluster.status.observed_generation == cluster.metadata.generation:
+        return cluster.status.internal.spec_observed_at
+    return state.observed.at
 
 
 def _helpers(state: ClusterState) -> HelpersStatus | None:

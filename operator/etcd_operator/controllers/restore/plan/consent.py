@@ -8,8 +8,8 @@ After it is submitted, the EtcdCluster controller enforces them.
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.restorable import describe_inactivity
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.managed_fields import may_have_missed_spec
 from etcd_operator.core.problem import Problem, sentences
 
 _RETRY_HINT = "To restore, create an EtcdRestore with a different name."
@@ -71,7 +71,9 @@ def check_cluster_active(observed: Observation) -> Problem | None:
     cluster = observed.cluster
     if cluster is None or not cluster.status.bootstrap:
         return None
-    if (inactivity := _describe_inactivity(observed, cluster)) is None:
+    replaces_data = observed.restore.spec.rollback or not observed.needs_empty_cluster
+    new_request_at = observed.requested_at if observed.is_request_new and replaces_data else None
+    if (inactivity := describe_inactivity(cluster, new_request_at, observed.at)) is None:
         return None
     cause = f"EtcdCluster {observed.cluster_name} {inactivity}. Resume the cluster if necessary."
     if observed.awaits_rollback_submission:
@@ -83,17 +85,4 @@ def check_cluster_active(observed: Observation) -> Problem | None:
     if observed.awaits_submission:
         message = f"The restore changed no data, because {cause} Then create an EtcdRestore with a different name."
         return Problem(reason=RestoreReason.CLUSTER_INACTIVE, message=message)
-    return None
-
-
-def _describe_inactivity(observed: Observation, cluster: EtcdCluster) -> str | None:
-    """The result is in the past tense, because the status that has it is final."""
-    if cluster.spec.hibernation.enabled:  # The members can stop before the status shows that.
-        return "had spec.hibernation enabled"
-    if cluster.spec.paused:
-        return "was paused"
-    replaces_data = observed.restore.spec.rollback or not observed.needs_empty_cluster
-    is_unverified = may_have_missed_spec(cluster.metadata, observed.requested_at, observed.at)
-    if replaces_data and observed.is_request_new and is_unverified:
-        return "changed after the request, and may have been paused"
     return None
