@@ -347,7 +347,7 @@ def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timelin
     """Name the writes that cannot be restored, and offer what would be the latest without them."""
     cause = _describe_missing_base(heads)
     if not catalog.backups:
-        advice = "The store has no backup. Use another source. To start empty, use another prefix or path."
+        advice = "No earlier backup exists. Use another source. To start empty, use another prefix or path."
         return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, advice)
     catalog = catalog.without_segments_of({head.name for head in heads})
     refusal = _select_latest(catalog, query, now)

@@ -16,6 +16,7 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem, plan_recorder
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, last_test_result, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, plan_run, validated_timetable
+from etcd_operator.controllers.schedule.plan.runs import find_due_run
 from etcd_operator.controllers.schedule.plan.store_check import checked_store
 from etcd_operator.controllers.schedule.resources import liveness_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
@@ -27,6 +28,7 @@ from etcd_operator.core.continuous.segments import Recording, Span, to_milliseco
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
+from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Apply, MergePatch
 from etcd_operator.core.timetable import InvalidScheduleError
 from support.encryption import RECIPIENT, containers_with_secret
@@ -72,7 +74,7 @@ def test_delay_doubles_with_each_unusable_base_that_stays_in_the_store(
 
 
 @pytest.mark.parametrize("is_running", [False, True])
-@pytest.mark.parametrize(("restored_seconds_ago", "is_due"), [(5, True), (15, False)])
+@pytest.mark.parametrize(("restored_seconds_ago", "is_due"), [(5, True), (15, False), (-60, False)])
 def test_backup_from_the_disaster_does_not_delay_the_base_of_the_restored_data(
     restored_seconds_ago: int, is_due: bool, is_running: bool
 ) -> None:
@@ -81,6 +83,16 @@ def test_backup_from_the_disaster_does_not_delay_the_base_of_the_restored_data(
     bootstrap = Bootstrap(cluster_id="e1", id="d2", recorded_at=NOW - timedelta(seconds=restored_seconds_ago))
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"bootstrap": bootstrap}))
     assert bool(find_extra_base(observed)) == is_due
+
+
+def test_run_that_waits_for_a_backup_from_the_disaster_does_not_delay_the_base() -> None:
+    (backup,) = backup_series(1, last=NOW - timedelta(hours=3), state="failed")
+    observed = recording_until(200, replace(backup, running=True))
+    bootstrap = Bootstrap(cluster_id="e1", id="d2", recorded_at=NOW - timedelta(seconds=5))
+    observed = replace(observed, cluster=observed.cluster.model_copy(update={"bootstrap": bootstrap}))
+    timetable = validated_timetable(observed.schedule)
+    assert isinstance(find_due_run(observed, timetable), Problem)
+    assert plan_run(observed, timetable).steps
 
 
 @pytest.mark.parametrize("phase", ["Starting", "RollingBack"])

@@ -141,7 +141,7 @@ def find_extra_base(observed: Observation) -> Run | None:
 def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
     """A backup that failed in the outage, or still retries, must not leave the restored data without a base."""
     recorded_at = observed.cluster.bootstrap.recorded_at if observed.cluster.bootstrap else None
-    return recorded_at is not None and backup.created_at < recorded_at
+    return recorded_at is not None and backup.created_at < recorded_at <= observed.at
 
 
 def _needs_base(observed: Observation) -> bool:

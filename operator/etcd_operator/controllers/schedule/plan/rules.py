@@ -38,7 +38,8 @@ def validated_timetable(schedule: EtcdBackupSchedule) -> Timetable:
 
 def plan_run(observed: Observation, timetable: Timetable) -> Plan:
     """Create the EtcdBackup of the run that is due, or report why that run does not start."""
-    run = find_due_run(observed, timetable) or find_extra_base(observed)
+    due = find_due_run(observed, timetable)
+    run = due if isinstance(due, Run) else find_extra_base(observed) or due
     if not isinstance(run, Run):
         return Plan(problem=run)
     if (restore := observed.cluster.restore) and _is_switching(observed.cluster, restore):
