@@ -149,8 +149,10 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
     if previous.completed_at:
         return "Completed"
     if progress and previous.source and observed.id in observed.history and not observed.restore.is_for_migration:
-        # The restore has switched, and continues. Its progress returns when the rejected request is withdrawn.
-        return progress.phase if progress.cluster_id else previous.phase or "Starting"
+        if progress.cluster_id:  # The restore has switched, and continues.
+            return progress.phase
+        if progress.reason == ROLLBACK_FAILED:  # Its progress returns when the rejected request is withdrawn.
+            return previous.phase or "Starting"
     return "Failed" if previous.source else "Skipped"  # A skipped restore never selects a backup.
 
 

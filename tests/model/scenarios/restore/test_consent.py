@@ -464,6 +464,36 @@ def test_starting_restore_continues_after_its_rollback_is_unset(world: World, ro
     assert status(world)["phase"] == "Completed"
 
 
+def test_starting_restore_completes_without_its_request(world: World) -> None:
+    restore_without_starting(world)
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTORE_ANNOTATION: None}}})
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world)
+    assert status(world)["phase"] == "Completed"
+
+
+def test_starting_restore_does_not_deny_its_switch_after_the_cluster_is_recreated(world: World) -> None:
+    restore_without_starting(world)
+    world.delete("EtcdCluster", "a")
+    world.kubernetes.nodes.unschedulable.clear()
+    world.settle()
+    world.apply(spec(members=1))
+    run(world)
+    assert (status(world)["phase"], reason(world)) == ("Failed", "ClusterDeleted")
+
+
+def test_rejected_rollback_of_an_earlier_failed_restore_blocks_nothing(world: World) -> None:
+    for name in ("one", "two"):
+        world.store.create(restore_manifest(name))
+        run(world)
+    world.edit("EtcdRestore", "one", {"status": {"phase": "Failed", "completedAt": None}})
+    for rollback in (True, False):
+        world.edit("EtcdRestore", "one", {"spec": {"rollback": rollback}})
+        run(world, 5)
+        assert status(world)["phase"] == "Failed"
+        assert RESTORE_ANNOTATION not in annotations(world.cluster)
+
+
 def test_rejection_survives_a_denied_withdrawal_of_the_rollback(world: World) -> None:
     restore_without_starting(world)
     world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})

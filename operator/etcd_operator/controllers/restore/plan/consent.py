@@ -31,7 +31,7 @@ def check_expiry(observed: Observation) -> Problem | None:
 def check_same_data(observed: Observation) -> Problem | None:
     """End a restore whose cluster was deleted, or got its current data after the user asked for the restore."""
     cluster, name = observed.cluster, observed.cluster_name
-    if cluster is None:
+    if cluster is None or (observed.is_cluster_newer and observed.restore.status.phase == "Starting"):
         if not observed.awaits_submission or observed.restore.status.cluster_id is None:
             return None
         message = f"EtcdCluster {name} was deleted before the restore completed. {_RETRY_HINT}"

@@ -119,6 +119,8 @@ def _has_started(observed: Observation) -> bool:
     status = observed.restore.status
     if observed.request or status.completed_at or status.phase in FINISHED_RESTORE_PHASES:
         return True
+    if status.phase in ("Staging", "Stopping", "Starting"):  # Someone may have removed the request after the switch.
+        return observed.progress is not None and observed.id in observed.history
     return status.phase == "RollingBack"
 
 
