@@ -9,7 +9,6 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import describe_inactivity
-from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import Problem, sentences
 
 _RETRY_HINT = "To restore, create an EtcdRestore with a different name."
@@ -61,8 +60,7 @@ def _has_other_data(observed: Observation, cluster: EtcdCluster) -> bool:
     if not cluster.status.bootstrap:
         return False  # The restore history is not known yet. It may show that this restore must be skipped.
     if observed.needs_empty_cluster:
-        available = find_condition(cluster.status.conditions, "Available")
-        return not cluster.status.empty and available is not None and available.status == "True"
+        return not cluster.status.empty and cluster.status.is_available
     return observed.is_cluster_newer or cluster.status.cluster_id != observed.requested_cluster_id
 
 

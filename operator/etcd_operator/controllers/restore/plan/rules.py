@@ -302,7 +302,7 @@ def _snapshot_in_progress(name: str, progress: str = "") -> Problem:
 def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
     """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
     available = find_condition(cluster.status.conditions, "Available")
-    readable = available is not None and (available.status == "True" or available.reason in _READ_ONLY_REASONS)
+    readable = cluster.status.is_available or (available is not None and available.reason in _READ_ONLY_REASONS)
     any_member_responds = any(member.version for member in cluster.status.members)
     if readable or (any_member_responds and _is_down(observed, cluster)):
         create = Create(manifest=_build_snapshot(observed), may_exist=True)
