@@ -4181,8 +4181,9 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
-                    specObservedAt:
-                      description: Time when the operator first saw the generation in status.observedGeneration.
+                    activeSince:
+                      description: Time after which the cluster has certainly not been paused or hibernated. Omitted
+                        while it is.
                       type: string
                       format: date-time
                       maxLength: 64

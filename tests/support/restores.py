@@ -68,6 +68,7 @@ def cluster(
         "clusterID": "c1",
         "conditions": [condition],
         "members": members or [],
+        "internal": {"activeSince": LONG_AGO},
     }
     if bootstrapped:
         status["bootstrap"] = {"clusterID": "c1", "id": "i"}

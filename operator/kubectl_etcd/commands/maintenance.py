@@ -1,5 +1,6 @@
 """`kubectl etcd restart`, `defrag`, `rotate-ca`, `pause`, `hibernate` and `resume`."""
 
+import time
 from datetime import UTC, datetime
 from functools import partial
 
@@ -95,7 +96,8 @@ def resume_cluster(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
         spec["hibernation"] = {"enabled": False, "force": False}
     result = changes.patch(kubectl, cluster, {"spec": spec}, dry_run=options.dry_run)
     verb = "resumed" if spec else "unchanged (not paused or hibernated)"
-    changes.finish(kubectl, EtcdCluster, result, options, verb=verb, check=progress.resume_progress)
+    if changes.finish(kubectl, EtcdCluster, result, options, verb=verb, check=progress.resume_progress) and spec:
+        time.sleep(1)  # The operator refuses a restore from the second in which it saw the resume.
 
 
 def _new_request(annotation: str) -> Manifest:

@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 
 import pytest
 
@@ -22,7 +21,6 @@ from e2e.framework.backups import (
     wait_restore_state,
 )
 from e2e.framework.cluster import Etcd, fresh_namespace, kill_operator, suspend_operator
-from etcd_operator.core.backup.restorable import PROMPT_READ
 
 pytestmark = pytest.mark.slow
 
@@ -76,7 +74,6 @@ def test_requests_from_a_pause_do_not_run_after_an_operator_outage(etcd: Etcd, s
         restore(etcd, "first", **request, rollback=True)
         restore(etcd, "second", **request)
         etcd.apply(members=1)
-        time.sleep(PROMPT_READ.total_seconds())
     assert "may have been paused" in wait_restore_state(etcd, "second", "Failed")["message"]
     etcd.cluster.wait_for_one(
         lambda raw: raw["status"].get("rollback") == "Rejected",

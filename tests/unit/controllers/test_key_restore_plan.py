@@ -106,9 +106,9 @@ def test_no_pod_writes_keys_unless_it_is_safe(changes: dict[str, Any], phase: st
     assert outcome(observe(**changes)) == (phase, reason)
 
 
-def spec_observed(seconds_ago: int) -> Manifest:
-    """Return the patch for a cluster whose current spec the operator first saw at this time."""
-    internal = {"specObservedAt": timestamp(NOW - timedelta(seconds=seconds_ago))}
+def resumed(seconds_ago: int) -> Manifest:
+    """Return the patch for a cluster whose resume the operator saw at this time."""
+    internal = {"activeSince": timestamp(NOW - timedelta(seconds=seconds_ago))}
     return {"metadata": {"generation": 3}, "status": {"observedGeneration": 3, "internal": internal}}
 
 
@@ -116,13 +116,15 @@ def spec_observed(seconds_ago: int) -> Manifest:
     ("changes", "reason"),
     [
         ({}, "ClusterInactive"),
-        ({"cluster": spec_observed(61) | {"metadata": {"generation": 4}}}, "ClusterInactive"),
-        ({"cluster": spec_observed(61)}, "Restoring"),
+        ({"cluster": resumed(61) | {"metadata": {"generation": 5}}}, "ClusterInactive"),
+        ({"cluster": resumed(61) | {"metadata": {"generation": 4}}}, "Restoring"),
+        ({"cluster": resumed(60)}, "ClusterInactive"),
+        ({"cluster": resumed(61)}, "Restoring"),
         ({"status": {"observedGeneration": 2}}, "Restoring"),
         ({"phase": "Snapshotting"}, "Restoring"),
         ({"spec": {"confirm": "typo"}}, "AwaitingConfirmation"),
     ],
-    ids=["resumed later", "resume not seen", "resumed earlier", "seen", "started", "typo"],
+    ids=["resumed later", "pause not seen", "one edit", "same second", "resumed earlier", "seen", "started", "typo"],
 )
 def test_confirmation_from_an_unseen_pause_writes_no_keys(changes: dict[str, Any], reason: str) -> None:
     manager = {"time": timestamp(NOW - timedelta(seconds=60)), "fieldsV1": {"f:spec": {"f:confirm": {}}}}
@@ -130,7 +132,7 @@ def test_confirmation_from_an_unseen_pause_writes_no_keys(changes: dict[str, Any
         "phase": "AwaitingConfirmation",
         "metadata": {"managedFields": [manager], "generation": 2},
         "status": {"observedGeneration": 1},
-        "cluster": spec_observed(1),
+        "cluster": resumed(1),
     }
     assert outcome(observe(**unseen | changes))[1] == reason
 

@@ -192,8 +192,8 @@ class ClusterInternal(ApiModel):
     """The issuers and provided CAs that the cluster uses or requests. Omitted if it has only managed CAs."""
     restart_started_at: Time | None = None
     """Time when the current rolling restart began. Omitted while a member's pod or volume has a known problem."""
-    spec_observed_at: Time | None = None
-    """Time when the operator first saw the generation in status.observedGeneration."""
+    active_since: Time | None = None
+    """Time after which the cluster has certainly not been paused or hibernated. Omitted while it is."""
 
 
 class EtcdClusterStatus(ResourceStatus):

@@ -36,8 +36,6 @@ STALLED_BACKUP_REASONS = (
     BackupReason.CONNECTING,
     BackupReason.RETRYING,
 )
-#: A running operator reads a new request within this time.
-PROMPT_READ = timedelta(seconds=5)
 
 
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
@@ -184,12 +182,21 @@ def _recommended_version(version: str) -> str:
     return recommended
 
 
+def active_since(cluster: EtcdCluster, now: datetime) -> datetime | None:
+    """Return the time after which the cluster has certainly not been paused or hibernated, or None if it is now."""
+    if cluster.spec.paused or cluster.spec.hibernation.enabled:
+        return None
+    # A pause and its end are two edits.
+    unseen_edits = cluster.metadata.generation - (cluster.status.observed_generation or 0)
+    return now if unseen_edits > 1 else cluster.status.internal.active_since or now
+
+
 def describe_inactivity(cluster: EtcdCluster, new_request_at: datetime | None, now: datetime) -> str | None:
     """Return why a request to change the data must end. Whoever resumes a cluster does not expect to lose data.
 
     Args:
-        new_request_at: When the request was made, if the operator is reading it for the first time. One that is read
-            promptly counts as made with the current spec, because one `kubectl apply` can change both.
+        new_request_at: When the request was made, if the operator is reading it for the first time. The API server
+            records whole seconds, so a request in the second of a resume counts as made before it.
 
     Returns:
         The predicate of a sentence about the cluster, in the past tense because the status that has it is final.
@@ -198,12 +205,8 @@ def describe_inactivity(cluster: EtcdCluster, new_request_at: datetime | None, n
         return "had spec.hibernation enabled"
     if cluster.spec.paused:
         return "was paused"
-    if new_request_at is None or now - new_request_at <= PROMPT_READ:
-        return None
-    is_observed = cluster.status.observed_generation == cluster.metadata.generation
-    observed_at = cluster.status.internal.spec_observed_at if is_observed else now
-    if observed_at and observed_at >= new_request_at:
-        return "has changed, and may have been paused when the request was made"
+    if new_request_at and new_request_at <= (active_since(cluster, now) or now):
+        return "may have been paused or hibernated when the request was made"
     return None
 
 

@@ -36,6 +36,7 @@ class World(Api):
         condition["lastTransitionTime"] = self.now
         bootstrap = {"clusterID": "c1", "id": "i"}
         status = {"clusterID": "c1", "version": "3.7.3", "bootstrap": bootstrap, "conditions": [condition]}
+        status["internal"] = {"activeSince": "2026-01-01T00:00:00Z"}
         self.put(
             {"apiVersion": API_VERSION, "kind": "EtcdCluster", "metadata": {"name": "a"}, "spec": {}, "status": status}
         )

@@ -57,6 +57,7 @@ from etcd_operator.controllers.cluster.status.progressing import (
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.controllers.cluster.status.spec_warnings import spec_warning_condition
 from etcd_operator.controllers.cluster.status.summary import summarize_cluster
+from etcd_operator.core.backup.restorable import active_since
 from etcd_operator.core.etcd.options import version_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.names import CLUSTER_LABEL
@@ -133,7 +134,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         internal=ClusterInternal(
             ca_reservations=ca_reservations(state) or None,
             restart_started_at=restart_started_at(state),
-            spec_observed_at=_spec_observed_at(state),
+            active_since=active_since(observed.cluster, observed.at),
         ),
         conditions=conditions(
             (ready, available, progressing, degraded, up_to_date, *filter(None, (warning, deletion))),
@@ -178,13 +179,6 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
         if state.membership.quorum is not Quorum.HEALTHY:
             frozen.append("quorum_lost")
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
-
-
-def _spec_observed_at(state: ClusterState) -> datetime | None:
-    cluster = state.observed.cluster
-    if cluster.status.observed_generation == cluster.metadata.generation:
-        return cluster.status.internal.spec_observed_at
-    return state.observed.at
 
 
 def _helpers(state: ClusterState) -> HelpersStatus | None:
