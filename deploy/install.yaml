@@ -6105,6 +6105,12 @@ spec:
               internal:
                 description: 'Working state of the operator. Do not use it: its fields can change in any release.'
                 properties:
+                  activeSince:
+                    description: Time after which the cluster has certainly not been paused or hibernated. Omitted
+                      while it is.
+                    format: date-time
+                    maxLength: 64
+                    type: string
                   caReservations:
                     description: The issuers and provided CAs that the cluster uses or requests. Omitted if it has
                       only managed CAs.
@@ -6144,11 +6150,6 @@ spec:
                   restartStartedAt:
                     description: Time when the current rolling restart began. Omitted while a member's pod or volume
                       has a known problem.
-                    format: date-time
-                    maxLength: 64
-                    type: string
-                  specObservedAt:
-                    description: Time when the operator first saw the generation in status.observedGeneration.
                     format: date-time
                     maxLength: 64
                     type: string
@@ -9502,9 +9503,10 @@ spec:
                 type: boolean
               safetySnapshot:
                 default: true
-                description: 'Whether to back up the current data to the same store first. If that snapshot cannot
-                  be taken, change this field to false to continue. It does not apply to a new, empty cluster, or
-                  if every member has lost its data.
+                description: 'Whether to back up the current data to the same store before the restore, and before
+                  its rollback. If that snapshot cannot be taken, change this field to false to continue. It does
+                  not apply to a new, empty cluster, if every member has lost its data, or to the rollback of restored
+                  data that does not start.
 
 
                   If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the

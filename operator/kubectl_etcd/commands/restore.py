@@ -67,7 +67,9 @@ def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
 
 
-def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None) -> None:
+def roll_back(
+    kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None, safety_snapshot: bool
+) -> None:
     cluster = changes.get_active_cluster(kubectl, name)
     latest = cluster.status.restore
     restores = objects.list_for(kubectl, EtcdRestore, name)
@@ -85,7 +87,9 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
         )
     if restore_name is None:
         _check_no_later_prefix_restore(kubectl, restore)
-    changes.confirm(kubectl, cluster, consequences.of_rollback(restore, datetime.now(UTC)), options)
+    request = {"rollback": True, "safetySnapshot": safety_snapshot and restore.spec.safety_snapshot}
+    effects = consequences.of_rollback(restore, datetime.now(UTC), safety_snapshot=request["safetySnapshot"])
+    changes.confirm(kubectl, cluster, effects, options)
     has_ended = restore.status.rollback == "Rejected" or restore.status.phase in FINISHED_RESTORE_PHASES
     if restore.spec.rollback and has_ended and not options.dry_run:
         # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
@@ -93,7 +97,7 @@ def roll_back(kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_na
         removed = progress.Progress("The earlier request was removed.", done=True)
         outcome = "No rollback was requested."
         changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds, outcome=outcome)
-    result = changes.patch(kubectl, restore, {"spec": {"rollback": True}}, dry_run=options.dry_run)
+    result = changes.patch(kubectl, restore, {"spec": request}, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)
 
 

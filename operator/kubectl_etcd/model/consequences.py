@@ -118,13 +118,16 @@ def _safety_snapshot(is_enabled: bool) -> str:
     return "The current data is not backed up first."
 
 
-def of_rollback(restore: EtcdRestore, now: datetime) -> list[str]:
+def of_rollback(restore: EtcdRestore, now: datetime, *, safety_snapshot: bool) -> list[str]:
     completed_at = restore.status.completed_at
     # A quorum serves clients before all members have started, which is when the restore completes.
     start = f"Clients could use it from shortly before {moment(completed_at, now)}." if completed_at else None
     return [
         f"The cluster returns to the data that it had before EtcdRestore {restore.metadata.name}.",
         sentences("All writes to the restored data are lost.", start),
+        "A safety snapshot saves that data first, unless it has never started."
+        if safety_snapshot
+        else "No safety snapshot is taken. If you may need those writes, take a backup first.",
         _OUTAGE,
     ]
 

@@ -82,7 +82,7 @@ def test_explicit_endpoints_replace_the_default() -> None:
 def test_rollback_confirmation_includes_the_writes_before_the_restore_completed() -> None:
     completed = restore("Completed")
     status = completed.status.model_copy(update={"completed_at": NOW - timedelta(seconds=60)})
-    lines = consequences.of_rollback(completed.model_copy(update={"status": status}), NOW)
+    lines = consequences.of_rollback(completed.model_copy(update={"status": status}), NOW, safety_snapshot=True)
     assert (
         "All writes to the restored data are lost. Clients could use it from shortly before "
         "2030-01-01 11:59:00 UTC (60s ago)."

@@ -70,8 +70,8 @@ def test_expired_rollback_is_removed_before_it_is_requested_again(
     monkeypatch.setattr(changes, "patch", lambda _, __, change, **___: actions.append(change["spec"]))
     monkeypatch.setattr(changes, "wait", lambda *_, **__: actions.append("wait"))
     monkeypatch.setattr(changes, "finish", lambda *_, **__: None)
-    roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None)
-    assert actions == [{"rollback": False}, "wait", {"rollback": True}]
+    roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None, safety_snapshot=True)
+    assert actions == [{"rollback": False}, "wait", {"rollback": True, "safetySnapshot": True}]
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,9 @@ def test_rollback_after_a_later_restore_of_one_prefix_needs_a_name(
     for function in ("confirm", "patch", "finish"):
         monkeypatch.setattr(changes, function, lambda *_, **__: None)
     with pytest.raises(CommandError, match="--prefix /t --from s") if is_refused else nullcontext():
-        roll_back(KUBECTL, "a", INTERACTIVE, restore_name=restore.metadata.name if is_named else None)
+        roll_back(
+            KUBECTL, "a", INTERACTIVE, restore_name=restore.metadata.name if is_named else None, safety_snapshot=True
+        )
 
 
 @pytest.mark.parametrize(

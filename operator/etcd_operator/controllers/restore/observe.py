@@ -57,7 +57,7 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
             runs, restore, observed.cluster, now, only_if_empty=observed.needs_empty_cluster
         )
         observed = replace(observed, source=source, search=search)
-    if not (observed.request or observed.progress):
+    if restore.spec.rollback or not (observed.request or observed.progress):
         observed = replace(observed, identity=await read_identity(kube, namespace, restore.spec.decryption))
     if cluster is None:
         return observed
@@ -66,17 +66,18 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
         observed = replace(observed, damage_marks=await find_damage_marks(kube, restore, selected, failure, now))
     if observed.request and not restore.spec.rollback:
         return observed  # From here on, only the EtcdCluster matters.
-    # A rollback uses the recorded name. The derived name depends on the cluster ID, which the restore changed.
-    recorded_name = restore.status.safety_snapshot if restore.spec.rollback else None
-    snapshot = await kube.get(ETCDBACKUPS, namespace, recorded_name or observed.snapshot_name)
+    if restore.spec.rollback and (earlier := restore.status.safety_snapshot):
+        observed = replace(observed, earlier_snapshot=await _read_backup(kube, namespace, earlier))
+    snapshot = await _read_backup(kube, namespace, observed.snapshot_name)
     if snapshot is None and restore.spec.safety_snapshot:
         recipients = await find_schedule_recipients(kube, namespace, observed.cluster_name)
         observed = replace(observed, schedule_recipients=recipients)
-    return replace(
-        observed,
-        snapshot=EtcdBackup.model_validate(snapshot) if snapshot else None,
-        blocking_restore=await _find_blocking_restore(kube, observed),
-    )
+    return replace(observed, snapshot=snapshot, blocking_restore=await _find_blocking_restore(kube, observed))
+
+
+async def _read_backup(kube: Kube, namespace: str, name: str) -> EtcdBackup | None:
+    backup = await kube.get(ETCDBACKUPS, namespace, name)
+    return EtcdBackup.model_validate(backup) if backup else None
 
 
 async def _find_blocking_restore(kube: Kube, observed: Observation) -> str:

@@ -43,8 +43,10 @@ class Observation:
     search: StoreRun | None = None
     #: Its pod after that, or after the restore has ended.
     finished_search: Pod | None = None
-    #: The safety snapshot, which is a backup of the pre-restore data.
+    #: The safety snapshot, which is a backup of the data that the restore or rollback in the spec replaces.
     snapshot: EtcdBackup | None = None
+    #: During a rollback, the safety snapshot of the restore.
+    earlier_snapshot: EtcdBackup | None = None
     #: The step for the source EtcdBackup, if this restore found its data damaged or missing.
     damage_marks: tuple[SetStatus, ...] = ()
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
@@ -160,8 +162,8 @@ class Observation:
 
     @property
     def seconds_until_expiry(self) -> float | None:
-        """How long the restore can still be submitted, or 0 if it has expired. None unless it awaits submission."""
-        if not self.awaits_submission or self.expires_at is None:
+        """How long the request can still be submitted, or 0 if it has expired. None unless it awaits submission."""
+        if not (self.awaits_submission or self.awaits_rollback_submission) or self.expires_at is None:
             return None
         return max((self.expires_at - self.at).total_seconds(), 0)
 
@@ -195,10 +197,13 @@ class Observation:
         """The safety snapshot's name. It depends on the cluster ID, because another restore may run first.
 
         It also depends on `spec.decryption`, so that adding the field replaces a snapshot that failed without it.
+        For a rollback, the expiry replaces the cluster ID. Each request then has its own snapshot.
         """
-        cluster_id = self.cluster.status.cluster_id if self.cluster else ""
+        occasion = self.cluster.status.cluster_id if self.cluster else ""
+        if self.restore.spec.rollback and self.expires_at:
+            occasion = str(int(self.expires_at.timestamp()))
         suffix = "/encrypted" if self.restore.spec.decryption else ""
-        digest = hashlib.sha256(f"{self.restore.metadata.uid}/{cluster_id}{suffix}".encode()).hexdigest()[:5]
+        digest = hashlib.sha256(f"{self.restore.metadata.uid}/{occasion}{suffix}".encode()).hexdigest()[:5]
         return f"{self.restore.metadata.name}-before-{digest}"
 
 

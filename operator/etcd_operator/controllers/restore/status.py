@@ -26,6 +26,7 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.ALREADY_FINISHED: "Skipped",
     RestoreReason.ROLLBACK_SKIPPED: "Skipped",
 }
+_SNAPSHOT_REASONS = (RestoreReason.SNAPSHOTTING, RestoreReason.SNAPSHOT_FAILED, RestoreReason.AVAILABILITY_UNKNOWN)
 #: The value of `status.rollback`, by the reason of the problem.
 _ROLLBACK_BY_REASON: dict[str, str] = {
     RestoreReason.CANNOT_ROLL_BACK: "Rejected",
@@ -38,7 +39,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
     previous = observed.restore.status
     progress = observed.progress
     snapshot = previous.safety_snapshot
-    if observed.snapshot:
+    if observed.snapshot and not observed.restore.spec.rollback:
         snapshot = observed.snapshot.metadata.name if observed.snapshot.status.phase != "Failed" else None
     if problem:
         phase = _phase_for(observed, problem)
@@ -86,7 +87,7 @@ def _expires_at(observed: Observation, phase: str, reason: str) -> datetime | No
     if observed.expires_at and reason == RestoreReason.CANNOT_ROLL_BACK:
         # A rejected rollback expires now. Otherwise, any later change of the spec could start it.
         return min(observed.expires_at, observed.at)
-    return observed.expires_at if phase != "Skipped" else None
+    return observed.expires_at if reason != RestoreReason.ROLLBACK_SKIPPED else None
 
 
 def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
@@ -99,9 +100,11 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     reason, message = restored.reason, restored.message
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
-    elif status.phase == "Failed" and status.rollback == "Rejected":
+    elif status.phase == "Failed" and (status.rollback == "Rejected" or reason in _SNAPSHOT_REASONS):
         reason = "Failed"
         message = observed.progress.message if observed.progress else "The restore failed."
+    elif status.phase == "Skipped" and reason in _SNAPSHOT_REASONS:
+        reason, message = RestoreReason.ALREADY_FINISHED, "This object changed no data."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
     update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
     if status.rollback == "Rejected":
@@ -137,7 +140,8 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
         return previous.phase or "Pending"
     if problem.reason == RestoreReason.REQUEST_REJECTED and previous.phase in FINISHED_RESTORE_PHASES:
         return previous.phase
-    if problem.reason != RestoreReason.CANNOT_ROLL_BACK:
+    is_before_rollback = observed.restore.spec.rollback and problem.reason in _SNAPSHOT_REASONS
+    if problem.reason != RestoreReason.CANNOT_ROLL_BACK and not is_before_rollback:
         return _PHASE_BY_REASON.get(problem.reason, "Pending")
     progress = observed.progress
     if progress and progress.cluster_id and progress.reason == ROLLBACK_FAILED:
@@ -195,4 +199,6 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
         message += " To return to the previous data, set spec.rollback to true."
         if snapshot:
             message += f" EtcdBackup {snapshot} also contains the previous data."
+    elif progress.phase == "RolledBack" and observed.snapshot and observed.snapshot.status.phase == "Completed":
+        message += f" EtcdBackup {observed.snapshot.metadata.name} contains the data from before the rollback."
     return message

@@ -75,6 +75,11 @@ def set_field_time(world: World, kind: str, name: str, spec_fields: Manifest) ->
     world.edit(kind, name, {"metadata": {"managedFields": [entry]}})
 
 
+def request_rollback(world: World) -> None:
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+
+
 @contextmanager
 def unreadable_record(world: World) -> Iterator[None]:
     record = annotations(world.store.get("ConfigMap", "a-config"))[CLUSTER_RECORD]
@@ -120,6 +125,56 @@ def test_cluster_without_any_data_is_restored_without_a_safety_snapshot(world: W
     world.store.create(restore_manifest("one", safetySnapshot=True))
     run(world)
     assert status(world)["phase"] == "Completed"
+
+
+def begin_rollback_with_snapshot(world: World) -> Manifest:
+    """Return the safety snapshot of a new rollback."""
+    earlier = {backup["metadata"]["name"] for backup in world.store.all("EtcdBackup")}
+    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
+    request_rollback(world)
+    run(world, 3)
+    (snapshot,) = (backup for backup in world.store.all("EtcdBackup") if backup["metadata"]["name"] not in earlier)
+    return snapshot
+
+
+@pytest.mark.parametrize("outcome", ["Completed", "waived", "expired", "withdrawn"])
+def test_rollback_waits_for_its_safety_snapshot(world: World, outcome: str) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world)
+    cluster_id, snapshot = world.cluster_id, begin_rollback_with_snapshot(world)["metadata"]["name"]
+    world.set_backup_status(snapshot, phase="Failed", message="The store is read-only.")
+    run(world, 10)
+    assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "SnapshotFailed")
+    if outcome == "expired":
+        assert 0 < (world.operator.result.requeue_after or 0) <= 1801
+        world.tick(DAY_SECONDS)
+    if outcome == "waived":
+        world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": False}})
+    else:
+        world.edit("EtcdRestore", "one", {"spec": {"rollback": outcome != "withdrawn"}})
+        world.set_backup_status(snapshot, phase="Completed")
+    run(world)
+    expected = {"expired": "CannotRollBack", "withdrawn": "Completed"}.get(outcome, "RolledBack")
+    assert (reason(world), world.cluster_id == cluster_id) == (expected, expected != "RolledBack")
+    assert (snapshot in status(world)["message"]) == (outcome == "Completed")
+
+
+def test_second_request_for_a_rollback_takes_another_snapshot(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world)
+    first = begin_rollback_with_snapshot(world)["metadata"]["name"]
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    world.set_backup_status(first, phase="Completed")
+    run(world, 3)
+    begin_rollback_with_snapshot(world)
+    assert reason(world) == "Snapshotting"
+
+
+def test_rollback_of_data_that_does_not_start_needs_no_snapshot(world: World) -> None:
+    restore_without_starting(world)
+    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True, "rollback": True}})
+    run(world, 3)
+    assert status(world)["phase"] == "RollingBack"
 
 
 # --- Expiry
@@ -226,18 +281,19 @@ def test_resuming_a_cluster_does_not_start_a_restore(world: World, stopped: Mani
     assert_never_runs(world, "ClusterInactive")
 
 
+@pytest.mark.parametrize("outage_seconds", [0, 15])
 @pytest.mark.parametrize("seconds_until_resume", [0, 15])
 @pytest.mark.parametrize("is_pause_seen", [True, False])
 @pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": {"enabled": True}}])
 def test_restore_from_a_pause_does_not_run_if_the_operator_was_down(
-    world: World, stopped: Manifest, is_pause_seen: bool, seconds_until_resume: int
+    world: World, stopped: Manifest, is_pause_seen: bool, seconds_until_resume: int, outage_seconds: int
 ) -> None:
     world.apply(spec(members=1, **stopped))
     run(world, 10 if is_pause_seen else 0)
     world.store.create(restore_manifest("one"))
     world.tick(seconds_until_resume)
     world.apply(spec(members=1))
-    world.tick(15)
+    world.tick(outage_seconds)
     world.operator.restart()
     assert_never_runs(world, "ClusterInactive")
 
@@ -272,14 +328,15 @@ def test_restore_from_a_pause_does_not_run_after_the_cluster_is_repaired(world: 
     assert_never_runs(world, "ClusterInactive")
 
 
+@pytest.mark.parametrize("outage_seconds", [1, 60])
 @pytest.mark.parametrize("edit", ["before the request", "with the request", "after it was seen"])
-def test_ordinary_edit_of_the_cluster_does_not_end_a_restore(world: World, edit: str) -> None:
+def test_ordinary_edit_of_the_cluster_does_not_end_a_restore(world: World, edit: str, outage_seconds: int) -> None:
     edited = spec(members=1, healing={"replaceAfter": "10m"})
     if edit == "before the request":
         world.apply(edited)
         run(world, 1)
     world.store.create(restore_manifest("one", safetySnapshot=True))
-    world.tick(60 if edit == "before the request" else 1)
+    world.tick(outage_seconds)
     if edit == "with the request":
         world.apply(edited)
     run(world, 3, seconds=10)
@@ -287,6 +344,15 @@ def test_ordinary_edit_of_the_cluster_does_not_end_a_restore(world: World, edit:
         world.apply(edited)
     run(world, 3, seconds=10)
     assert reason(world) == "Snapshotting"
+
+
+def test_restore_runs_a_second_after_the_operator_has_seen_the_resume(world: World) -> None:
+    for is_paused in (True, False):
+        world.apply(spec(members=1, paused=is_paused))
+        run(world, 1)
+    world.store.create(restore_manifest("one"))
+    run(world)
+    assert status(world)["phase"] == "Completed"
 
 
 @pytest.mark.parametrize("phase", [None, "Staging"])
@@ -350,10 +416,9 @@ def assert_only_a_new_request_rolls_back(world: World, cluster_id: str | None) -
     run(world, 20)
     assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "CannotRollBack")
 
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False, "safetySnapshot": False}})
     run(world, 1)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    request_rollback(world)
     run(world)
     assert status(world)["phase"] == "RolledBack"
 
@@ -388,6 +453,17 @@ def test_resuming_a_cluster_does_not_start_a_rollback(world: World, stopped: Man
     assert_only_a_new_request_rolls_back(world, cluster_id)
 
 
+@pytest.mark.parametrize("is_pause_seen", [True, False])
+def test_rollback_from_a_pause_does_not_run_if_the_resume_follows_at_once(world: World, is_pause_seen: bool) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world)
+    world.apply(spec(members=1, paused=True))
+    run(world, 3 if is_pause_seen else 0)
+    request_rollback(world)
+    world.apply(spec(members=1))
+    assert_only_a_new_request_rolls_back(world, world.cluster_id)
+
+
 @pytest.mark.parametrize("is_paused", [True, False])
 def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: World, is_paused: bool) -> None:
     world.store.create(restore_manifest("one"))
@@ -395,8 +471,7 @@ def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: W
     cluster_id = world.cluster_id
     world.apply(spec(members=1, paused=is_paused))
     run(world, 10)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    request_rollback(world)
     world.tick(15)
     if is_paused:
         world.apply(spec(members=1))
@@ -415,8 +490,7 @@ def test_rollback_from_an_unseen_pause_does_not_run_if_the_status_missed_the_swi
     run(world, until=lambda: status(world).get("phase") == "Stopping")
     world.settle()
     world.apply(spec(members=1, paused=True))
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
+    request_rollback(world)
     world.tick(15)
     world.apply(spec(members=1))
     assert_only_a_new_request_rolls_back(world, world.cluster_id)

@@ -316,7 +316,7 @@ def test_stalled_safety_snapshot_sets_degraded(state: str, backup_reason: str, s
     observed = restore_observation(cluster(), snapshot=EtcdBackup.model_validate(backup))
     result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[1].status) == ("Snapshotting", str(degraded))
-    assert ("The cause. To restore without a safety snapshot" in result.conditions[1].message) == degraded
+    assert ("The cause. To continue without a safety snapshot" in result.conditions[1].message) == degraded
 
 
 @pytest.mark.parametrize("rollback", [False, True])

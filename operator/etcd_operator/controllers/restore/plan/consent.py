@@ -16,7 +16,8 @@ _RETRY_HINT = "To restore, create an EtcdRestore with a different name."
 
 def check_expiry(observed: Observation) -> Problem | None:
     """End a restore that was not submitted in time, or that the EtcdCluster did not switch to in time."""
-    if not _is_refused(observed, RestoreReason.EXPIRED) and observed.seconds_until_expiry != 0:
+    is_late = observed.awaits_submission and observed.seconds_until_expiry == 0
+    if not is_late and not _is_refused(observed, RestoreReason.EXPIRED):
         return None
     previous = observed.restore.status.message
     message = sentences(

@@ -7,38 +7,26 @@ controller does the rest, including the cutover, in which the members switch to 
 
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import timedelta
 
-from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
-from etcd_operator.controllers.restore.plan import consent
+from etcd_operator.controllers.restore.plan import consent, snapshot
 from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
-from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished, stalled_since
+from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
-from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for, version_problem
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
-from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.catalog.consent import with_consent
 from etcd_operator.core.kube.conditions import Event, find_condition
-from etcd_operator.core.kube.names import FINISHED_REQUEST, PLANNED_RESTORE, RESTORE_FINALIZER, Manifest
+from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
-from etcd_operator.core.steps import Create, Plan, update_metadata
+from etcd_operator.core.steps import Plan, update_metadata
 
-#: A cluster counts as down after clients have been unable to write for this long.
-CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
-#: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
-SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
 #: No watch reports a change of the user's Secret.
 IDENTITY_POLL_SECONDS = 10.0
-#: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
-_READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
-_SKIP_SNAPSHOT_HINT = "To restore without a safety snapshot, set spec.safetySnapshot to false."
 
 
 #: A plan without steps reports the EtcdCluster's progress. None lets the next rule decide.
@@ -177,11 +165,15 @@ def _plan_rollback(observed: Observation) -> Outcome:
     if observed.request and observed.request.rollback:
         return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
-        request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
-        message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
-        return Plan(steps=submit(observed, request, Event(type="Normal", reason="RollingBack", message=message)))
+        return snapshot.ensure_for_rollback(observed) or _submit_rollback(observed)
     message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
     return Problem(reason=RestoreReason.CANCELED, message=message)
+
+
+def _submit_rollback(observed: Observation) -> Plan:
+    request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
+    message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
+    return Plan(steps=submit(observed, request, Event(type="Normal", reason="RollingBack", message=message)))
 
 
 def _check_rollback_rejected(observed: Observation) -> Outcome:
@@ -192,8 +184,8 @@ def _check_rollback_rejected(observed: Observation) -> Outcome:
         message = f"The rollback failed: EtcdCluster {observed.cluster_name} was created again with other data."
     else:
         return None
-    if observed.snapshot and observed.snapshot.status.phase == "Completed":
-        message += f" To get the previous data back, restore EtcdBackup {observed.snapshot.metadata.name}."
+    if (earlier := observed.earlier_snapshot) and earlier.status.phase == "Completed":
+        message += f" To get the previous data back, restore EtcdBackup {earlier.metadata.name}."
     return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
 
 
@@ -264,90 +256,6 @@ def _record_source(observed: Observation) -> Outcome:
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
 
-def _ensure_safety_snapshot(observed: Observation) -> Outcome:
-    """Back up the current data before the restore. An outage waives nothing, because the data can return."""
-    assert observed.cluster is not None
-    if not observed.restore.spec.safety_snapshot or observed.needs_empty_cluster:
-        return None
-    snapshot = observed.snapshot
-    if snapshot is None:
-        return _begin_snapshot(observed, observed.cluster)
-    if snapshot.status.phase in (None, "Pending", "Running"):
-        return _wait_for_snapshot(observed, snapshot)
-    if snapshot.status.phase == "Completed":
-        return None
-    retry = f"To try again, delete EtcdBackup {snapshot.metadata.name}."
-    message = sentences("Cannot take the safety snapshot.", snapshot.status.message, retry, _SKIP_SNAPSHOT_HINT)
-    return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
-
-
-def _wait_for_snapshot(observed: Observation, snapshot: EtcdBackup) -> Problem:
-    """Wait for a running snapshot. If it stalls, report the cause and how to skip it."""
-    name, progress = snapshot.metadata.name, snapshot.status.message or ""
-    problem = _snapshot_in_progress(name, progress)
-    if (since := stalled_since(snapshot)) is None:
-        return problem
-    if (remaining_seconds := (since + SNAPSHOT_GRACE_PERIOD - observed.at).total_seconds()) > 0:
-        return replace(problem, requeue_after=remaining_seconds)
-    message = f"Safety snapshot {name} is not making progress. {progress} {_SKIP_SNAPSHOT_HINT}"
-    return Problem(reason=RestoreReason.SNAPSHOTTING, message=message)
-
-
-def _snapshot_in_progress(name: str, progress: str = "") -> Problem:
-    """Return the problem that reports a running safety snapshot and its progress."""
-    message = f"Backing up the current data to EtcdBackup {name}. {progress}".strip()
-    return Problem(reason=RestoreReason.SNAPSHOTTING, message=message, transient=True)
-
-
-def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Outcome:
-    """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
-    available = find_condition(cluster.status.conditions, "Available")
-    readable = cluster.status.is_available or (available is not None and available.reason in _READ_ONLY_REASONS)
-    any_member_responds = any(member.version for member in cluster.status.members)
-    if readable or (any_member_responds and _is_down(observed, cluster)):
-        create = Create(manifest=_build_snapshot(observed), may_exist=True)
-        return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
-    if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
-        return None
-    name = cluster.metadata.name
-    message = sentences(
-        f"Waiting for EtcdCluster {name} to respond before backing it up.",
-        f"Run 'kubectl etcd status {name}' to see whether its data can be recovered."
-        if cluster.status.quorum_lost
-        else "",
-        _SKIP_SNAPSHOT_HINT,
-    )
-    transient = not _is_down(observed, cluster)
-    return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=transient, requeue_after=5.0)
-
-
-def _build_snapshot(observed: Observation) -> Manifest:
-    source = observed.source
-    assert isinstance(source, RestoreSource)
-    recipients = snapshot_recipients(observed.schedule_recipients, source, observed.identity)
-    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
-    if observed.expires_at:
-        planned = PlannedRestore(
-            request=observed.id,
-            backup=source.location.name or "",
-            revision=source.revision or 0,
-            expires_at=observed.expires_at,
-        )
-        manifest["metadata"]["annotations"][PLANNED_RESTORE] = str(planned)
-    return manifest
-
-
-def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
-    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`.
-
-    A cluster that is only read-only, because of its quota or because a migration blocks writes, is not down.
-    """
-    available = find_condition(cluster.status.conditions, "Available")
-    if available is None or available.status != "False" or available.reason in _READ_ONLY_REASONS:
-        return False
-    return observed.at - available.last_transition_time >= CLUSTER_DOWN_THRESHOLD
-
-
 def _submit_request(observed: Observation) -> Outcome:
     assert isinstance(observed.source, RestoreSource)
     spec = observed.restore.spec
@@ -386,6 +294,6 @@ _RULES: tuple[Rule, ...] = (
     _check_version,
     _check_identity,
     _record_source,
-    _ensure_safety_snapshot,
+    snapshot.ensure_for_restore,
     _submit_request,
 )

@@ -1,0 +1,143 @@
+"""Takes the safety snapshot of the data that a restore or a rollback is about to replace."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import RestoreSource
+from etcd_operator.controllers.restore.state import Observation, stalled_since
+from etcd_operator.core.backup.planned_restore import PlannedRestore
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.restore_history import request_key
+from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
+from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.names import PLANNED_RESTORE, Manifest
+from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.steps import Create, Plan
+
+#: A cluster counts as down after clients have been unable to write for this long.
+CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
+#: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
+SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
+#: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
+_READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
+_SKIP_SNAPSHOT_HINT = "To continue without a safety snapshot, set spec.safetySnapshot to false."
+
+
+def ensure_for_restore(observed: Observation) -> Plan | Problem | None:
+    """Back up the current data before the restore. An outage waives nothing, because the data can return."""
+    if not observed.restore.spec.safety_snapshot or observed.needs_empty_cluster:
+        return None
+    return _ensure_snapshot(observed)
+
+
+def ensure_for_rollback(observed: Observation) -> Plan | Problem | None:
+    """Back up the writes since the restore. Without this snapshot, a rebuild could also undo the rollback unawares."""
+    restore, cluster = observed.restore, observed.cluster
+    assert cluster is not None
+    if not restore.spec.safety_snapshot or restore.is_for_migration or not _can_roll_back(observed, cluster):
+        return None
+    if not (restore.status.completed_at or cluster.status.is_available or observed.snapshot):
+        return None  # The rollback is the remedy for restored data that does not start.
+    if not isinstance(observed.source, RestoreSource):
+        message = (
+            "Cannot take the safety snapshot, because this EtcdRestore was created again and has selected no backup. "
+            f"Back up the cluster yourself. {_SKIP_SNAPSHOT_HINT}"
+        )
+        return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
+    return _ensure_snapshot(observed)
+
+
+def _can_roll_back(observed: Observation, cluster: EtcdCluster) -> bool:
+    """Whether the request could replace data. Otherwise the EtcdCluster rejects it, or only cancels the restore."""
+    last = cluster.status.restore
+    is_superseded = last is not None and last.id != observed.id and last.cluster_id is not None
+    is_expired = observed.expires_at is not None and observed.expires_at <= observed.at
+    is_undone = request_key(observed.id, rollback=True) in observed.history
+    return observed.id in observed.history and not (is_superseded or is_expired or is_undone)
+
+
+def _ensure_snapshot(observed: Observation) -> Plan | Problem | None:
+    assert observed.cluster is not None
+    snapshot = observed.snapshot
+    if snapshot is None:
+        return _begin_snapshot(observed, observed.cluster)
+    if snapshot.status.phase in (None, "Pending", "Running"):
+        return _wait_for_snapshot(observed, snapshot)
+    if snapshot.status.phase == "Completed":
+        return None
+    retry = f"To try again, delete EtcdBackup {snapshot.metadata.name}."
+    message = sentences("Cannot take the safety snapshot.", snapshot.status.message, retry, _SKIP_SNAPSHOT_HINT)
+    return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
+
+
+def _wait_for_snapshot(observed: Observation, snapshot: EtcdBackup) -> Problem:
+    """Wait for a running snapshot. If it stalls, report the cause and how to skip it."""
+    name, progress = snapshot.metadata.name, snapshot.status.message or ""
+    problem = _snapshot_in_progress(name, progress)
+    if (since := stalled_since(snapshot)) is None:
+        return problem
+    if (remaining_seconds := (since + SNAPSHOT_GRACE_PERIOD - observed.at).total_seconds()) > 0:
+        return replace(problem, requeue_after=remaining_seconds)
+    message = f"Safety snapshot {name} is not making progress. {progress} {_SKIP_SNAPSHOT_HINT}"
+    return Problem(reason=RestoreReason.SNAPSHOTTING, message=message)
+
+
+def _snapshot_in_progress(name: str, progress: str = "") -> Problem:
+    """Return the problem that reports a running safety snapshot and its progress."""
+    message = f"Backing up the current data to EtcdBackup {name}. {progress}".strip()
+    return Problem(reason=RestoreReason.SNAPSHOTTING, message=message, transient=True)
+
+
+def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Plan | Problem | None:
+    """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
+    available = find_condition(cluster.status.conditions, "Available")
+    readable = cluster.status.is_available or (available is not None and available.reason in _READ_ONLY_REASONS)
+    any_member_responds = any(member.version for member in cluster.status.members)
+    if readable or (any_member_responds and _is_down(observed, cluster)):
+        create = Create(manifest=_build_snapshot(observed), may_exist=True)
+        return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
+    if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
+        return None
+    name = cluster.metadata.name
+    message = sentences(
+        f"Waiting for EtcdCluster {name} to respond before backing it up.",
+        f"Run 'kubectl etcd status {name}' to see whether its data can be recovered."
+        if cluster.status.quorum_lost
+        else "",
+        _SKIP_SNAPSHOT_HINT,
+    )
+    transient = not _is_down(observed, cluster)
+    return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=transient, requeue_after=5.0)
+
+
+def _build_snapshot(observed: Observation) -> Manifest:
+    source = observed.source
+    assert isinstance(source, RestoreSource)
+    # The Secret with the private keys may have been deleted since the restore.
+    earlier = observed.earlier_snapshot.spec.recipients if observed.earlier_snapshot else ()
+    recipients = snapshot_recipients(observed.schedule_recipients or earlier, source, observed.identity)
+    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
+    if observed.expires_at:
+        is_rollback = observed.restore.spec.rollback
+        planned = PlannedRestore(
+            request=request_key(observed.id, rollback=is_rollback),
+            backup="" if is_rollback else source.location.name or "",
+            revision=0 if is_rollback else source.revision or 0,
+            expires_at=observed.expires_at,
+        )
+        manifest["metadata"]["annotations"][PLANNED_RESTORE] = str(planned)
+    return manifest
+
+
+def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
+    """Return whether writes have been unavailable for `CLUSTER_DOWN_THRESHOLD`.
+
+    A cluster that is only read-only, because of its quota or because a migration blocks writes, is not down.
+    """
+    available = find_condition(cluster.status.conditions, "Available")
+    if available is None or available.status != "False" or available.reason in _READ_ONLY_REASONS:
+        return False
+    return observed.at - available.last_transition_time >= CLUSTER_DOWN_THRESHOLD
