@@ -148,6 +148,7 @@ class Lab:
         recipients: tuple[str, ...] = (),
         clock: Callable[[], float] = time.time,
         connect: Callable[[], BackupStore] | None = None,
+        history: tuple[str, ...] = (),
     ) -> AsyncIterator[Recorder]:
         """Run a recorder, and wait until it has caught up."""
         task = RecorderTask(
@@ -157,6 +158,8 @@ class Lab:
             certificate=self.certificate(),
             recipients=recipients,
             interval_seconds=0.2,
+            cluster="a",
+            history=history,
         )
         running = Recorder(task, connect or (lambda: self.store), clock)
 

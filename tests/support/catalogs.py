@@ -1,15 +1,16 @@
 """Builds the catalog of a store. Times are minutes after `START`, and the cluster is ns/a unless a test says so."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork, Origin
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.timelines import KnownCluster, Timeline, Timelines
-from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
+from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Span, to_milliseconds
 from etcd_operator.core.kube.timestamps import timestamp
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -62,16 +63,27 @@ def segments(cluster_id: str, first: int, last: int, since: int, until: int, nam
     )
 
 
-def catalog(*contents: StoredBackup | Span) -> Catalog:
+def markers(history: Iterable[str], cluster: str = "a") -> tuple[HistoryMarker, ...]:
+    return tuple(HistoryMarker(namespace="ns", cluster=cluster, entry=entry) for entry in history)
+
+
+def catalog(*contents: StoredBackup | Span | HistoryMarker) -> Catalog:
     backups = sorted((item for item in contents if isinstance(item, StoredBackup)), key=lambda item: item.time)
     spans = [item for item in contents if isinstance(item, Span)]
-    return Catalog(backups=tuple(backups), recordings={"s": Recording().with_spans(spans)} if spans else {})
+    files = [item.name for item in contents if isinstance(item, HistoryMarker)]
+    recording = Recording().with_files(files).with_spans(spans)
+    return Catalog(backups=tuple(backups), recordings={"s": recording} if spans or files else {})
 
 
 def forked(parent: str, revision: int | None, child: str, minute: int, *, replaced: str = "") -> tuple[str, ...]:
     """Return the history entries of a restore. `replaced` is the cluster ID that the EtcdCluster had, if it had one."""
     fork = Fork(parent=parent, revision=revision, child=child, time=at(minute))
     return (fork.entry, replaced + REPLACED_SUFFIX) if replaced else (fork.entry,)
+
+
+def started(child: str, parent_revision: int, revision: int) -> tuple[str, ...]:
+    """Return the history entry with the origin of a fork."""
+    return (Origin(parent_revision=parent_revision, revision=revision, fingerprint=0).entry_for(child),)
 
 
 def accepted(cluster_id: str, minute: int) -> tuple[str, ...]:

@@ -222,7 +222,7 @@ def describe_later_data(
     backups = [backup for backup in inventory.backups_of(cluster) if backup.status.keys != 0]
     schedules = inventory.schedules_of(cluster)
     if point:
-        reached: _End | None = _End(time=point.time, cluster_id=point.base.cluster_id, revision=point.revision)
+        reached: _End | None = _End(time=point.time, cluster_id=point.cluster_id, revision=point.revision)
     else:
         own = _ends(list(filter(place.has, backups)), list(filter(place.has, schedules)), known, now)
         reached = max((end for end, _, _ in own), key=lambda end: end.time, default=None)

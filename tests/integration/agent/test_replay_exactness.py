@@ -2,20 +2,26 @@
 
 import asyncio
 import random
-import shutil
 import signal
 import struct
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
 import pytest
 from aetcd import rpc
 
+from etcd_operator.agent.catalog.selection import select_point
+from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous.merging import MergeTarget
+from etcd_operator.agent.restore import stage
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.backup.restore_history import Fork, Origin
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.etcd.options import minor
 from integration.continuous import Lab, continuous_lab
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, NEWEST_ETCD_VERSION, VERSIONS, etcd_program
@@ -61,15 +67,20 @@ async def assert_equal_with_history(lab: Lab, base: BackupManifest, revision: in
         assert await lab.contents(endpoint=replica) == await lab.contents(revision)
 
 
+async def assert_same_keys_and_leases(lab: Lab, result: dict[str, Any], replica: Endpoint) -> None:
+    contents = await lab.contents()
+    assert await lab.contents(endpoint=replica) == contents
+    assert (result["revision"], result["keys"]) == (contents[0], len(contents[1]))
+    attached = {lease: facts for lease, facts in (await read_leases(lab, lab.endpoint)).items() if facts[1]}
+    assert await read_leases(lab, replica) == attached
+
+
 async def assert_equal_at_present(lab: Lab, base: BackupManifest) -> None:
     """Compare the replay of a restore with the source, and let its etcd work. This compacts the source."""
     revision = await lab.wait_until_stored()
     async with lab.replayed(base.name, MergeTarget(revision=revision)) as (result, replica):
+        await assert_same_keys_and_leases(lab, result, replica)
         contents = await lab.contents()
-        assert await lab.contents(endpoint=replica) == contents
-        assert (result["revision"], result["keys"]) == (revision, len(contents[1]))
-        attached = {lease: facts for lease, facts in (await read_leases(lab, lab.endpoint)).items() if facts[1]}
-        assert await read_leases(lab, replica) == attached
         await lab.compact(revision)
         # etcd cannot hash the compacted revision itself, so both get the same further writes.
         for endpoint in (lab.endpoint, replica):
@@ -192,21 +203,72 @@ async def test_users_come_from_the_base(lab: Lab) -> None:
         await assert_equal_at_present(lab, base)
 
 
-async def restore_source(lab: Lab, backup: BackupManifest, target: MergeTarget | None, token: str) -> None:
+async def restore_source(
+    lab: Lab, backup: BackupManifest, target: MergeTarget | None, token: str
+) -> tuple[Fork, Origin]:
     """Replace the source's data as a staging pod does, with a revision bump."""
-    member, snapshot = lab.etcd.members["m0"], lab.folder / "restored.db"
-    await fetch(lab.store, backup.name, snapshot, target=target)
+    member = lab.etcd.members["m0"]
     await member.stop()
-    shutil.rmtree(member.folder / "i1")
+    folder = stage.prepare(member.folder, "i1")
+    restored = await fetch(lab.store, backup.name, folder / "snapshot.db", target=target)
     process = await asyncio.create_subprocess_exec(
         etcd_program(member.version, "etcdutl"),
-        *("snapshot", "restore", snapshot, f"--data-dir={member.folder / 'i1'}", "--name=m0"),
+        *("snapshot", "restore", folder / "snapshot.db", f"--data-dir={folder / 'data'}", "--name=m0"),
         *(f"--initial-cluster=m0={member.peer_url}", f"--initial-advertise-peer-urls={member.peer_url}"),
         *(f"--initial-cluster-token={token}", "--bump-revision=1000000", "--mark-compacted"),
     )
     assert await process.wait() == 0
+    origin = Origin.of_result(stage.finish(member.folder, "i1"))
     await member.start()
     await lab.etcd.wait_until_healthy()
+    status = await lab.etcd.client.status(lab.endpoint)
+    assert origin is not None
+    assert origin.revision == status.revision
+    child, now = hex_id(status.cluster_id), datetime.now(UTC)
+    return Fork(parent=restored["cluster_id"], revision=restored["revision"], child=child, time=now), origin
+
+
+@on_all_versions
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_replay_across_forks(lab: Lab, seed: int) -> None:
+    """Only the first timeline has a base. Each restore undoes some writes, except the first, which needs no replay."""
+    source = random.Random(f"{lab.etcd.version}/{seed}")
+    await lab.write_randomly(source, 30)
+    if seed % 2:
+        await lab.put(b"deleted")
+        await lab.delete(b"deleted")
+        await lab.compact((await lab.contents())[0])
+    async with lab.recording():
+        _, base = await asyncio.gather(lab.write_randomly(source, 0 if seed % 2 else 30), lab.back_up())
+        await lab.wait_until_stored(await lab.put(b"undone"))
+    history, target = list[str](), None
+    for token in ("first", "second", "third"):
+        fork, origin = await restore_source(lab, base, target, token)
+        assert not history or f".{fork.parent}." in history[-2]
+        history += (fork.entry, origin.entry_for(fork.child))
+        await lab.write_randomly(source, 20)
+        target = MergeTarget(revision=await lab.put(b"last %s" % token.encode()))
+        async with lab.recording(history=tuple(history)):
+            await lab.write_randomly(source, 20)
+            revision = await lab.wait_until_stored()
+        # HashKV would differ, because the result lacks the empty entry that a revision bump leaves.
+        async with lab.replayed(base.name, MergeTarget(revision=revision)) as (result, replica):
+            await assert_same_keys_and_leases(lab, result, replica)
+        selected = await select_point(Query(), lab.store)
+        assert (selected["name"], selected["replayed_revision"]) == (base.name, revision)
+
+
+@pytest.mark.merge
+async def test_fork_from_other_writes_than_the_recorded_ones_is_refused(lab: Lab) -> None:
+    """A recovered member can have writes that its cluster has never committed, at revisions that others have used."""
+    async with lab.recording():
+        base = await lab.back_up()
+        target = MergeTarget(revision=await lab.wait_until_stored(await lab.put(b"committed")))
+    fork, origin = await restore_source(lab, base, target, "recovered")
+    async with lab.recording(history=(fork.entry, replace(origin, fingerprint=1).entry_for(fork.child))):
+        later = MergeTarget(revision=await lab.wait_until_stored(await lab.put(b"later")))
+    with pytest.raises(AgentError, match=f"started with other writes.* revision {target.revision}"):
+        await fetch(lab.store, base.name, lab.folder / "refused.db", target=later)
 
 
 @pytest.mark.slow

@@ -245,6 +245,10 @@ async def test_retained_data_is_staged_as_a_new_cluster_with_a_bumped_revision(
         )
         hashed = await client.hash_kv(endpoint, status.revision)
         assert status.revision == hashed.compact_revision == REVISION_BUMP + 51
+        parent_revision, revision, _ = json.loads((etcd.members[name].folder / "result").read_text())["result"][
+            "origin"
+        ]
+        assert (parent_revision, revision) == (51, status.revision)
         assert (await client.count(endpoint, revision=hashed.compact_revision))[0] == 50
         with pytest.raises(EtcdError, match="compacted"):
             await client.count(endpoint, revision=40)

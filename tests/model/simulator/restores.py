@@ -7,6 +7,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import takewhile
 from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
@@ -137,7 +138,10 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         source.commit_all()
         puts = live_puts(source.log[: source.commit])
         applied = source.applied
-        backup = Backup(puts, source.revision, applied.auth_enabled, applied.users, alarms=applied.alarms)
+        # Each simulated entry has a revision. The empty entry of a new leader has none in etcd, and needs no segment.
+        elections = takewhile(lambda item: item[1].startswith("leader "), reversed(source.log[: source.commit]))
+        revision = max(source.revision - len(list(elections)), 1)
+        backup = Backup(puts, revision, applied.auth_enabled, applied.users, alarms=applied.alarms)
         backup.cluster_id = hex_id(source.cluster_id)
     path = flags["data-dir"].removesuffix("/data").removesuffix(".staging")
     assert all(item.data is not volume.directories.get(path) for item in etcd.processes.values()), (
@@ -148,7 +152,8 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
     backups.sources[volume.directories[path].cluster_id] = backup
     _finish_pod(pod, "Succeeded", 0, agent_result(result), clock())
     fences = [hex_id(alarm.member_id) for alarm in backup.alarms if is_fence(alarm)]
-    finished = {"terminated": {"exitCode": 0, "message": json.dumps(agent_result({"fences": fences}))}}
+    result = {"fences": fences, "origin": [backup.revision, volume.directories[path].revision, 0]}
+    finished = {"terminated": {"exitCode": 0, "message": json.dumps(agent_result(result))}}
     pod["status"]["containerStatuses"] = [{"name": "finish", "state": finished}]
 
 

@@ -24,6 +24,8 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import SOURCE_SUFFIX
+from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
@@ -99,14 +101,20 @@ async def _merge(
     planner = await asyncio.to_thread(MergePlanner, base, compaction=compaction, on_progress=progress.update)
     if planner.revision >= target.revision:
         return None
-    count = target.revision - planner.revision
     timeline = await Timeline.of_base(store, manifest)
-    parts = await _plan_segments(planner, timeline, target.revision, progress)
+    route = await timeline.route_to(target.revision, manifest)
+    first_pass = _FirstPass(planner, progress)
+    for branch in route:
+        await first_pass.add_until_fork(timeline, branch)
+        timeline, manifest = await Timeline.of_branch(store, branch), _descend(manifest, branch)
+    await first_pass.add(timeline, target.revision)
+    parts = first_pass.parts
     plan = await asyncio.to_thread(planner.finish)
     target.check_size(await asyncio.to_thread(plan.measure))
     with output.open("w+b", buffering=_WRITE_BUFFER_BYTES) as file:
         sha256 = await _write(plan, base, timeline, parts, file, progress)
         size_bytes = file.tell()
+    count = sum(len(part.revisions) for part in parts)
     print(f"Replayed {count} revisions in {time.monotonic() - started_at:.3f} s.", flush=True)
     return replace(
         manifest,
@@ -121,54 +129,75 @@ async def _merge(
     )
 
 
+def _descend(manifest: BackupManifest, branch: Branch) -> BackupManifest:
+    """Describe the data as that of the child, so that a cluster that is restored from it continues the child."""
+    return replace(manifest, cluster_id=branch.cluster_id, history=(*manifest.history, branch.parent + SOURCE_SUFFIX))
+
+
 def _describe_base_point(manifest: BackupManifest) -> str:
     """Name what remains possible if no revision can be added to the base."""
     return f"The nearest restorable point is backup {manifest.name} itself, at revision {manifest.revision}."
 
 
-async def _plan_segments(planner: MergePlanner, timeline: Timeline, until: int, progress: Progress) -> list[_Part]:
-    """Add the revisions up to `until`. Of overlapping segments, any intact one will do."""
-    start, fingerprint = planner.revision, planner.base_fingerprint
-    needed = [
-        stored
-        for stored in timeline.segments
-        if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
-    ]
+class _FirstPass:
+    """Gives the planner the recorded revisions, and notes where they come from. Its methods raise `AgentError`."""
 
-    def add_records(stored: StoredSegment, content: bytes) -> Unusable | None:
-        nonlocal fingerprint
+    def __init__(self, planner: MergePlanner, progress: Progress) -> None:
+        self.parts: list[_Part] = []
+        self._planner = planner
+        self._progress = progress
+        self._fingerprint = planner.base_fingerprint
+
+    async def add_until_fork(self, parent: Timeline, branch: Branch) -> None:
+        """Add the revisions with which the branch started, and repeat its revision bump."""
+        planner, origin = self._planner, branch.origin
+        await self.add(parent, origin.parent_revision)
+        if (planner.revision, self._fingerprint) != (origin.parent_revision, origin.fingerprint):
+            cause = f"Cluster ID {branch.cluster_id} started with other writes than those that the store has."
+            raise await parent.give_up(Unusable(cause), planner.revision)
+        planner.bump(origin.revision)
+        self._fingerprint = 0
+
+    async def add(self, timeline: Timeline, until: int) -> None:
+        """Add the revisions up to `until`. Of overlapping segments, any intact one will do."""
+        planner, start = self._planner, self._planner.revision
+        needed = [
+            stored
+            for stored in timeline.segments
+            if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
+        ]
+        problem: Unusable | None = None
+        self._progress.begin("Collecting", until - start)
+        async with contextlib.aclosing(timeline.download_each(needed)) as contents:
+            for stored in needed:
+                revision, write_count = planner.revision, planner.write_count
+                if revision == until or stored.span.first_revision > revision + 1:
+                    break
+                content = await anext(contents)
+                if stored.span.last_revision <= revision:
+                    continue
+                if isinstance(content, Unusable):
+                    problem = content
+                    continue
+                problem = await asyncio.to_thread(self._add_records, timeline, stored, content, until)
+                revisions = range(revision + 1, planner.revision + 1)
+                self.parts.append(_Part(stored, revisions, range(write_count, planner.write_count)))
+                self._progress.done = planner.revision - start
+        if planner.revision < until:
+            raise await timeline.give_up(problem, planner.revision)
+
+    def _add_records(self, timeline: Timeline, stored: StoredSegment, content: bytes, until: int) -> Unusable | None:
+        planner = self._planner
         try:
             for record in _records_in(range(planner.revision + 1, until + 1), stored, content):
-                if record.change.previous_fingerprint != fingerprint:
+                if record.change.previous_fingerprint != self._fingerprint:
                     return Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
                 planner.add(record.change.revision, _decode_writes(record))
                 planner.owner_roles = advance_owners(planner.owner_roles, record.owners, record.change.revision)
-                fingerprint = record.change.fingerprint
+                self._fingerprint = record.change.fingerprint
         except DamagedError as error:
             return timeline.note_damage(stored, error)
         return None
-
-    parts: list[_Part] = []
-    problem: Unusable | None = None
-    progress.begin("Collecting", until - start)
-    async with contextlib.aclosing(timeline.download_each(needed)) as contents:
-        for stored in needed:
-            revision, write_count = planner.revision, planner.write_count
-            if revision == until or stored.span.first_revision > revision + 1:
-                break
-            content = await anext(contents)
-            if stored.span.last_revision <= revision:
-                continue
-            problem = (
-                content if isinstance(content, Unusable) else await asyncio.to_thread(add_records, stored, content)
-            )
-            parts.append(
-                _Part(stored, range(revision + 1, planner.revision + 1), range(write_count, planner.write_count))
-            )
-            progress.done = planner.revision - start
-    if planner.revision < until:
-        raise await timeline.give_up(problem, planner.revision)
-    return parts
 
 
 async def _write(

@@ -2,6 +2,7 @@
 
 The recorder has no state apart from the store, and only ever adds files. It can therefore be killed at any time, and
 several can run at once. It follows the cluster through restores, because it reads the timeline from etcd.
+After each restore, the operator also replaces it with one that stores where the new timeline comes from.
 """
 
 import asyncio
@@ -33,7 +34,7 @@ from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
-from etcd_operator.core.continuous.segments import Recording, Segment, Span, timeline_of
+from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
@@ -103,6 +104,7 @@ class Recorder:
         self._recent_spans: list[Span] = []
         self._cutter: Cutter | None = None
         self._pending: deque[_Upload] = deque()
+        self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
         #: The next revisions must not follow the stored ones, because they have another history.
@@ -303,19 +305,26 @@ class Recorder:
                 await self._pause_after(error)
 
     async def _upload_pending(self) -> None:
-        """Store the segments in order, so that a crash leaves no gap. Raises `StoreError`."""
+        """Store the history, and then the segments in order, so that a crash leaves no gap. Raises `StoreError`."""
+        while self._unstored_history:
+            marker = self._unstored_history[0]
+            await self._put(marker.name, b"")
+            self._unstored_history = [other for other in self._unstored_history if other != marker]
         while self._pending:
             segment, content = self._pending[0].segment, self._pending[0].content
-            self._upload_started_ms = self._now_ms()
-            # An upload that seemed to fail may have succeeded. Repeating it writes the same content.
-            with contextlib.suppress(ObjectLockedError):
-                await self._store.put(stored_name(self._task.schedule, segment.name), content)
+            await self._put(segment.name, content)
             assert self._recording is not None
-            self._upload_started_ms = 0
             self._pending.popleft()
             self._recording = self._recording.with_spans([segment.span])
             self._recent_spans.append(segment.span)
-            self._store_problem = ""
+
+    async def _put(self, file: str, content: bytes) -> None:
+        self._upload_started_ms = self._now_ms()
+        # An upload that seemed to fail may have succeeded. Repeating it writes the same content.
+        with contextlib.suppress(ObjectLockedError):
+            await self._store.put(stored_name(self._task.schedule, file), content)
+        self._upload_started_ms = 0
+        self._store_problem = ""
 
     async def _list_forever(self) -> None:
         await self._list_backups()
@@ -349,7 +358,12 @@ class Recorder:
             await self._pause_after(error)
             return
         self._recording = recording.with_spans(self._recent_spans)
-        if not self._pending:
+        task = self._task
+        markers = {HistoryMarker(namespace=task.namespace, cluster=task.cluster, entry=entry) for entry in task.history}
+        self._unstored_history = sorted(markers.difference(recording.history))
+        if self._unstored_history:
+            self._has_pending.set()
+        elif not self._pending:
             self._store_problem = ""
 
     async def _pause_after(self, error: StoreError) -> None:

@@ -14,9 +14,16 @@ from etcd_operator.agent.continuous.codec import decrypt, read_records
 from etcd_operator.agent.store.encryption import mounted_identities
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import SegmentStore
-from etcd_operator.agent.store.segments import read_segment, recording_schedules, scan_segments, stored_name
+from etcd_operator.agent.store.segments import (
+    read_recordings,
+    read_segment,
+    recording_schedules,
+    scan_segments,
+    stored_name,
+)
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.continuous.branches import Branch, find_route
 from etcd_operator.core.continuous.segments import (
     Recording,
     Segment,
@@ -25,6 +32,7 @@ from etcd_operator.core.continuous.segments import (
     timeline_of,
     to_milliseconds,
 )
+from etcd_operator.core.continuous.windows import Base
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -55,7 +63,7 @@ class Unusable(NamedTuple):
 
 
 class Timeline:
-    """The segments of a base's timeline that do not end before it. All methods can raise `AgentError`."""
+    """The segments of a timeline that do not end before a base or an origin. All methods can raise `AgentError`."""
 
     def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment]) -> None:
         self._store = store
@@ -67,11 +75,26 @@ class Timeline:
     @classmethod
     async def of_base(cls, store: SegmentStore, base: BackupManifest) -> Self:
         """List the store."""
+        return await cls._list(store, timeline_of(base.namespace, base.cluster_id), base.revision)
+
+    @classmethod
+    async def of_branch(cls, store: SegmentStore, branch: Branch) -> Self:
+        """List the store."""
+        return await cls._list(store, branch.timeline, branch.origin.revision)
+
+    @classmethod
+    async def _list(cls, store: SegmentStore, timeline: str, revision: int) -> Self:
         segments: list[StoredSegment] = []
         for schedule in await recording_schedules(store):
-            async for page in scan_segments(store, schedule, timeline_of(base.namespace, base.cluster_id)):
-                segments += (StoredSegment(schedule, item) for item in page if item.span.last_revision >= base.revision)
+            async for page in scan_segments(store, schedule, timeline):
+                segments += (StoredSegment(schedule, item) for item in page if item.span.last_revision >= revision)
         return cls(store, segments)
+
+    async def route_to(self, revision: int, base: BackupManifest) -> list[Branch]:
+        """Return the result of `find_route` for this timeline's base."""
+        if any(revision <= stored.span.last_revision for stored in self.segments):
+            return []  # This is the usual case, which needs no second listing.
+        return find_route(Base.of(base), revision, Recording.join((await read_recordings(self._store)).values()))
 
     async def download(self, stored: StoredSegment) -> bytes | Unusable:
         """Return the input for `read_records`."""
@@ -130,7 +153,7 @@ class Timeline:
 async def locate(
     store: SegmentStore, base: BackupManifest, *, time: datetime | None, revision: int | None
 ) -> tuple[int, datetime | None]:
-    """Return a point on the base's timeline as a revision and a time. Only the segment with that point is read.
+    """Return a point that follows the base as a revision and a time. Only the segment with that point is read.
 
     Args:
         time: The result is the last revision that had arrived at this time, and this time.
@@ -140,6 +163,9 @@ async def locate(
         AgentError: The segment is missing or damaged, no key decrypts it, or the base is more recent than the time.
     """
     timeline = await Timeline.of_base(store, base)
+    if revision and (route := await timeline.route_to(revision, base)):
+        branch = await Timeline.of_branch(store, route[-1])
+        return revision, await _read_arrival(branch, revision, start=route[-1].origin.revision)
     recording = Recording().with_spans(stored.span for stored in timeline.segments)
     reach = recording.reach(timeline_of(base.namespace, base.cluster_id), base.latest_revision)
     if time is None:
@@ -181,13 +207,18 @@ async def _find_arrival(timeline: Timeline, base: BackupManifest, revision: int,
         return None  # The base alone has this revision, so no segment may stand in its way.
     if revision > reach:
         raise await timeline.give_up(None, reach)
+    return await _read_arrival(timeline, revision, start=base.latest_revision)
+
+
+async def _read_arrival(timeline: Timeline, revision: int, *, start: int) -> datetime | None:
+    """`start` is the highest revision that may need no segment of this timeline."""
     holders = [item for item in timeline.segments if item.span.first_revision <= revision <= item.span.last_revision]
-    problem, nearest = None, base.latest_revision
+    problem, nearest = None, start
     for stored in sorted(holders, key=lambda stored: not stored.span.is_timed):
         arrivals = await timeline.read_arrivals(stored)
         if not isinstance(arrivals, Unusable):
             return from_milliseconds(arrivals[revision - stored.span.first_revision]) if stored.span.is_timed else None
-        problem, nearest = arrivals, max(stored.span.first_revision - 1, base.latest_revision)
-    if revision <= base.latest_revision:
+        problem, nearest = arrivals, max(stored.span.first_revision - 1, start)
+    if revision <= start:
         return None
     raise await timeline.give_up(problem, nearest)

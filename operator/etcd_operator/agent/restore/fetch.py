@@ -71,7 +71,8 @@ async def fetch(
     finally:
         downloaded.unlink(missing_ok=True)
         merged.unlink(missing_ok=True)
-    return (result or manifest).to_result() | {"inherited": format_history(inherited_entries(manifest.history))}
+    result = result or manifest
+    return result.to_result() | {"inherited": format_history(inherited_entries(result.history))}
 
 
 async def _download(

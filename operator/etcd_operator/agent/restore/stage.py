@@ -34,6 +34,7 @@ from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions
 from etcd_operator.core.snapshot.database import read_contents, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+from etcd_operator.core.snapshot.merge import read_last_revision
 
 BACKUP_POLL_SECONDS = 0.25
 
@@ -133,11 +134,12 @@ def _check_backup(path: Path, quota_bytes: int) -> dict[str, Any]:
 
 
 def finish(volume: Path, name: str) -> dict[str, Any]:
-    """Flush the staged directory to disk, move it to its final name, and return the IDs of the fences in it.
+    """Flush the staged directory to disk, move it to its final name, and return its fences and its `Origin`.
 
     The snapshot is deleted first, so that its dirty pages are never written.
     """
     folder, target = volume / f"{name}{STAGING_SUFFIX}", volume / name
+    origin = _read_origin(folder / "snapshot.db", folder / "data" / "member" / "snap" / "db")
     (folder / "snapshot.db").unlink()
     for path in (folder / "data").rglob("*"):
         sync_path(path)
@@ -146,4 +148,14 @@ def finish(volume: Path, name: str) -> dict[str, Any]:
     sync_path(volume)
     sync_path(volume.parent)  # `prepare` may have created the data root.
     shutil.rmtree(folder)
-    return {"fences": read_fences(target)[:MAX_FENCES]}
+    return {"fences": read_fences(target)[:MAX_FENCES], "origin": origin}
+
+
+def _read_origin(snapshot_path: Path, database_path: Path) -> list[int] | None:
+    """Return the fields of `Origin`, or None if they cannot be read. The restore itself does not need them."""
+    try:
+        with snapshot_path.open("rb") as snapshot, database_path.open("rb") as database:
+            parent_revision, fingerprint = read_last_revision(snapshot)
+            return [parent_revision, read_last_revision(database)[0], fingerprint]
+    except InvalidSnapshotError:
+        return None

@@ -10,7 +10,7 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.store.errors import is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
-from etcd_operator.agent.store.segments import read_recording, recording_schedules
+from etcd_operator.agent.store.segments import read_recordings
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import DATA_NAME
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
@@ -26,8 +26,7 @@ ManifestCache = dict[tuple[str, datetime], BackupManifest]
 async def read_catalog(store: BackupStore) -> Catalog:
     """Return the backups and the segments in the store. Other files are ignored. Raises `StoreError`."""
     catalog = await read_backups(store, await store.list(), {})
-    schedules = await recording_schedules(store)
-    return replace(catalog, recordings={schedule: await read_recording(store, schedule) for schedule in schedules})
+    return replace(catalog, recordings=await read_recordings(store))
 
 
 async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache: ManifestCache) -> Catalog:

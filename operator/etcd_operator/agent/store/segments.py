@@ -19,6 +19,11 @@ async def read_recording(store: SegmentStore, schedule: str) -> Recording:
     return recording
 
 
+async def read_recordings(store: SegmentStore) -> dict[str, Recording]:
+    """Summarize the segments of each schedule. Raises `StoreError`."""
+    return {schedule: await read_recording(store, schedule) for schedule in await recording_schedules(store)}
+
+
 async def scan_segments(store: SegmentStore, schedule: str, timeline: str) -> AsyncIterator[Sequence[Segment]]:
     """Yield the segments of a timeline in pages. Raises `StoreError`."""
     async for names in store.scan(segment_folder(schedule)):

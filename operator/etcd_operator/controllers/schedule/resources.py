@@ -4,10 +4,12 @@ A Deployment keeps recording while the operator is down. Its rollout starts the 
 """
 
 import json
+from collections.abc import Iterable
 from dataclasses import asdict, replace
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.restore_history import cluster_id_entries
 from etcd_operator.core.backup.store_access import (
     AGENT_USER,
     ETCD_CLIENT_PATH,
@@ -60,8 +62,15 @@ def destination_digest(schedule: EtcdBackupSchedule) -> str:
     return digest({"store": store_identity(schedule.spec.store), "recipients": sorted(schedule.spec.recipients)})
 
 
-def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str) -> Manifest:
-    """Build the Deployment. `url` is that of the cluster's client Service, which stays the same in all operations."""
+def recorder_deployment(
+    schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str]
+) -> Manifest:
+    """Build the Deployment.
+
+    Args:
+        url: That of the cluster's client Service, which stays the same in all operations.
+        history: The cluster's restore history. A switch to other data starts a new pod, while the members start.
+    """
     spec, metadata, has_tls = schedule.spec, _metadata(schedule, cluster), url.startswith("https://")
     task = RecorderTask(
         namespace=schedule.metadata.namespace,
@@ -71,6 +80,7 @@ def recorder_deployment(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, 
         certificate=ETCD_CLIENT_PATH if has_tls else "",
         recipients=spec.recipients,
         interval_seconds=spec.continuous.interval.total_seconds(),
+        history=tuple(sorted(cluster_id_entries(history))),
     )
     access = with_mounted_credentials(store_access(spec.store, schedule.metadata.name), spec.store)
     access = with_etcd_client(access, spec.cluster_ref.name, has_tls=has_tls)

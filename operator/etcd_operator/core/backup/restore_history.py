@@ -8,6 +8,7 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
 - `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
+- `CHILD.PARENT_REVISION.REVISION.FINGERPRINT/origin`: the `Origin` of a fork.
 - `CLUSTER_ID/source`: a restored backup descends from this etcd cluster.
 - `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
 
@@ -16,15 +17,17 @@ from it inherits its ancestors. It also inherits the requests, whose EtcdRestore
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import accumulate
+from typing import Any, Self
 
 ABANDONED_SUFFIX = "/abandoned"
 REPLACED_SUFFIX = "/replaced"
 SOURCE_SUFFIX = "/source"
 ACCEPTED_SUFFIX = "/accepted"
+ORIGIN_SUFFIX = "/origin"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
 #: Each backup passes on this many acceptances from the annotations of earlier ones.
@@ -33,13 +36,14 @@ MAX_ACCEPTANCES = 16
 MAX_REQUEST_ENTRIES_BYTES = 2000
 MAX_INHERITED_ANCESTORS = 16
 
-_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted))?")
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted|origin))?")
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
 _REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
 _GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
 _CLUSTER_ID = re.compile(r"[0-9a-f]{1,16}|unknown-[0-9a-z]{1,16}")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
+_ORIGIN = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,19}})\.(\d{{1,10}}){ORIGIN_SUFFIX}", re.ASCII)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -60,6 +64,33 @@ class Fork:
     def entry(self) -> str:
         revision = "end" if self.revision is None else self.revision
         return f"{self.parent}.{revision}.{self.child}.{int(self.time.timestamp())}{SOURCE_SUFFIX}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Origin:
+    """The exact data with which the child of a `Fork` started, as the pod that staged it has read it.
+
+    Attributes:
+        parent_revision: The revision of that data before the revision bump. The fork has at most a lower bound.
+        revision: Its revision after the bump. The child's first write has the next one.
+        fingerprint: That of `parent_revision`. A recovered member can have writes that its cluster never committed.
+    """
+
+    parent_revision: int
+    revision: int
+    fingerprint: int
+
+    @classmethod
+    def of_result(cls, result: Mapping[str, Any]) -> Self | None:
+        """Read the result of a staging pod's last container. Return None if it has no valid origin."""
+        match result.get("origin"):
+            case [int(parent_revision), int(revision), int(fingerprint)]:
+                origin = cls(parent_revision=parent_revision, revision=revision, fingerprint=fingerprint)
+                return origin if origins([origin.entry_for("child")]) else None
+        return None
+
+    def entry_for(self, child: str) -> str:
+        return f"{child}.{self.parent_revision}.{self.revision}.{self.fingerprint}{ORIGIN_SUFFIX}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -133,6 +164,15 @@ def forks(history: Iterable[str]) -> list[Fork]:
     ]
 
 
+def origins(history: Iterable[str]) -> dict[str, Origin]:
+    """Return the origins in a history by the cluster ID of the child. A fork without a revision bump has none."""
+    return {
+        match[1]: Origin(parent_revision=int(match[2]), revision=int(match[3]), fingerprint=int(match[4]))
+        for match in filter(None, map(_ORIGIN.fullmatch, history))
+        if int(match[2]) < int(match[3])
+    }
+
+
 def acceptances(history: Iterable[str]) -> list[Acceptance]:
     """Return the acceptances in a history, in no particular order."""
     return [
@@ -157,7 +197,7 @@ def _sources(history: Iterable[str]) -> Iterator[tuple[str, str]]:
 
 def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
     """Return the entries that name an etcd cluster ID instead of a request."""
-    suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX)
+    suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX, ORIGIN_SUFFIX)
     return frozenset(entry for entry in history if entry.endswith(suffixes))
 
 

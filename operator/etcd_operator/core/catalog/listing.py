@@ -73,9 +73,7 @@ class Catalog:
     @cached_property
     def recording(self) -> Recording:
         """What all segments cover. A replay can use those of any schedule."""
-        recordings = self.recordings.values()
-        joined = Recording().with_spans(span for recording in recordings for span in recording.spans)
-        return replace(joined, invalid=tuple(span for recording in recordings for span in recording.invalid))
+        return Recording.join(self.recordings.values())
 
     @property
     def recorded_until(self) -> datetime:
@@ -94,7 +92,8 @@ class Catalog:
         """Return the readable backups and the segments of one timeline."""
         backups = (item for item in self.backups if item.manifest and timeline_of_backup(item.manifest) == timeline)
         recordings = {
-            name: replace(item, spans=tuple(item.of_timeline(timeline))) for name, item in self.recordings.items()
+            name: replace(recording, spans=tuple(recording.of_timeline(timeline)), history=())
+            for name, recording in self.recordings.items()
         }
         return replace(self, backups=tuple(backups), recordings=recordings)
 
@@ -125,7 +124,11 @@ class Catalog:
             return namespace_of(timeline) == cluster.partition("/")[0] and timeline not in foreign_timelines
 
         recordings = {
-            name: replace(recording, spans=tuple(span for span in recording.spans if is_own_timeline(span.timeline)))
+            name: replace(
+                recording,
+                spans=tuple(span for span in recording.spans if is_own_timeline(span.timeline)),
+                history=tuple(marker for marker in recording.history if marker.cluster_key == cluster),
+            )
             for name, recording in self.recordings.items()
             if name in schedules
         }

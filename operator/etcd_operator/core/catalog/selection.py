@@ -16,10 +16,11 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
+from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.continuous.segments import cluster_id_of, from_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest, find_windows
-from etcd_operator.core.helper.protocol import MAX_ERROR_BYTES, ErrorCode, Failed
+from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import list_names, sentences
 from etcd_operator.core.undelete.deletions import DeletionQuery
@@ -60,12 +61,14 @@ class Point:
     """A backup, and how far the recorded writes are replayed onto it.
 
     Attributes:
+        cluster_id: That of its timeline. The base can be one of an ancestor, if the timeline has none.
         revision: The revision to reach. None for a target time, whose revision only its segment shows.
         time: The time up to which the point is known to have all writes.
         note: What the user might not expect about this choice, or "".
     """
 
     base: BackupManifest
+    cluster_id: str
     revision: int | None
     time: datetime
     note: str = ""
@@ -103,7 +106,7 @@ class Candidate:
     @classmethod
     def of(cls, point: Point) -> Self:
         return cls(
-            cluster_id=point.base.cluster_id,
+            cluster_id=point.cluster_id,
             time=point.time,
             cluster=point.base.cluster_key,
             name=point.base.name,
@@ -228,6 +231,8 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     target, recording = query.target, catalog.recording
     suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
     if not suitable:
+        if target.revision and (point := _point_on_branch(catalog, bases, target.revision)):
+            return point
         nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
         return _refuse(
             ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest, _describe_last_backup(catalog, query)
@@ -250,7 +255,7 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
             describe_histories(catalog, query, originals),
         )
     if target.time:
-        return Point(base=base, revision=None, time=target.time)
+        return Point(base=base, cluster_id=base.cluster_id, revision=None, time=target.time)
     return _point_at(catalog, base, target.revision or 0)
 
 
@@ -288,10 +293,25 @@ def _suitability_as_base(base: BackupManifest) -> tuple[bool, str]:
     return bool(parse_schedule_name(base.name)), base.started_at
 
 
-def _point_at(catalog: Catalog, base: BackupManifest, revision: int) -> Point:
-    spans = catalog.recording.of_timeline(timeline_of_backup(base))
+def _point_at(catalog: Catalog, base: BackupManifest, revision: int, branch: Branch | None = None) -> Point:
+    timeline = branch.timeline if branch else timeline_of_backup(base)
+    spans = catalog.recording.of_timeline(timeline)
     ends = (from_milliseconds(span.until_ms) for span in spans if span.last_revision <= revision)
-    return Point(base=base, revision=revision, time=max((parse_timestamp(base.started_at), *ends)))
+    time = max((parse_timestamp(base.started_at), *ends))
+    return Point(base=base, cluster_id=cluster_id_of(timeline), revision=revision, time=time)
+
+
+def _point_on_branch(catalog: Catalog, bases: Iterable[BackupManifest], revision: int) -> Point | None:
+    """Return the point with a revision of a descendant of the bases, if a replay from one of them reaches it."""
+    routes = ((base, route) for base in bases if (route := find_route(Base.of(base), revision, catalog.recording)))
+
+    def suitability(item: tuple[BackupManifest, list[Branch]]) -> tuple[object, ...]:
+        base, route = item
+        is_before_fork = base.latest_revision <= route[0].origin.parent_revision
+        return is_before_fork, -len(route), _suitability_as_base(base)
+
+    best = max(routes, key=suitability, default=None)
+    return _point_at(catalog, best[0], revision, best[1][-1]) if best else None
 
 
 # --- The latest point
@@ -354,22 +374,7 @@ def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timelin
     if isinstance(refusal, Point):
         offer = f"This is the latest point without those writes. {_describe_point(refusal, query)}"
         refusal = _refuse(ErrorCode.TARGET_NOT_RESTORABLE, offer)
-    message = sentences(cause, refusal.message)
-    if any(not head.cluster for head in heads):  # Nothing says which data these timelines started with.
-        message = sentences(message, _describe_rollback(catalog, query, room=MAX_ERROR_BYTES - len(message) - 1))
-    return replace(refusal, message=message)
-
-
-def _describe_rollback(catalog: Catalog, query: Query, *, room: int) -> str:
-    """Offer the data that the last restore replaced. A command that exceeds `room` characters would be cut off."""
-    timelines = Timelines.of(catalog, query.cluster)
-    heads = timelines.heads()
-    backups = catalog.of_timeline(heads[0].name).manifests if len(heads) == 1 else []
-    if not backups or (replaced := timelines.replaced_by(heads[0], backups[-1].history)) is None:
-        return ""
-    candidate = describe_histories(catalog, query, [replaced])
-    offer = f"If the last restore was rolled back, choose this instead. {candidate}"
-    return offer if len(offer) <= room else f"After a rollback, choose cluster ID {replaced.cluster_id} instead."
+    return replace(refusal, message=sentences(cause, refusal.message))
 
 
 def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
@@ -387,22 +392,29 @@ def _check_planned_restore(
 ) -> Failed | None:
     """Refuse a point that a restore may have replaced. The user would undo that restore unawares."""
     own = (manifest for manifest in reversed(catalog.manifests) if timeline_of_backup(manifest) == head.name)
-    planned = next(filter(None, (PlannedRestore.parse(manifest.planned_restore) for manifest in own)), None)
-    if planned is None or head.cluster_id == query.cluster.cluster_id or not planned.may_switch_after(head.last_time):
+    snapshot = next((manifest for manifest in own if manifest.planned_restore), None)
+    if snapshot is None or (planned := PlannedRestore.parse(snapshot.planned_restore)) is None:
+        return None
+    if head.cluster_id == query.cluster.cluster_id or not planned.may_switch_after(head.last_time):
         return None
     if planned.request + ABANDONED_SUFFIX in timelines.histories[head.cluster]:
         return None
-    asked = replace(query, name=planned.backup, target=Target(revision=planned.revision or None))
-    source = _select_named(catalog, asked)
-    if isinstance(source, Failed):
+    if planned.is_rollback:
+        replaced = timelines.replaced_by(head, snapshot.history)
+        source: Point | Failed | None = _last_point(catalog, timelines.ancestry(replaced)) if replaced else None
+    else:
+        named = replace(query, name=planned.backup, target=Target(revision=planned.revision or None))
+        source = _select_named(catalog, named)
+    if not isinstance(source, Point):
+        name = "the data before the restore" if planned.is_rollback else planned.backup or "a snapshot file"
         alternatives = sentences(
-            f"Its source, {planned.backup or 'a snapshot file'}, is not available here. Restore that, or choose below.",
+            f"Its source, {name}, is not available here. Restore that, or choose below.",
             describe_candidates(find_held_backups(catalog, query.cluster)[1 - MAX_CANDIDATES :], query),
         )
-    elif (source.base.cluster_id, source.revision) == (point.base.cluster_id, point.revision):
+    elif (source.cluster_id, source.revision) == (point.cluster_id, point.revision):
         return None
     else:
-        restored = replace(Candidate.of(source), is_time_exact=not source.needs_replay)
+        restored = replace(Candidate.of(source), is_time_exact=planned.is_rollback or not source.needs_replay)
         alternatives = sentences(
             "The first candidate is what it was restoring, and the second is what it was replacing. Choose one.",
             _describe_candidate(restored, query),
@@ -412,7 +424,7 @@ def _check_planned_restore(
 
 
 def _describe_surprise(point: Point, head: Timeline) -> str:
-    if timeline_of_backup(point.base) != head.name:
+    if point.cluster_id != head.cluster_id:
         return "The store has nothing that the cluster wrote since its last restore or recovery."
     if point.base.safety_snapshot and not point.needs_replay:
         return "This is the safety snapshot of an earlier restore. It has the data that the cluster had at that time."
@@ -430,6 +442,8 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
     for ancestor in ancestry:
         bases = _restorable(filter(ancestor.includes, catalog.bases))
         if not bases:
+            if point := _last_point_without_base(catalog, ancestor):
+                return point
             continue
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
@@ -440,6 +454,15 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
     return None
 
 
+def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | None:
+    branch = find_branches(catalog.recording).get(ancestor.timeline.cluster_id)
+    if branch is None:
+        return None
+    revision = ancestor.limit(catalog.recording.reach(branch.timeline, branch.origin.revision))
+    point = _point_on_branch(catalog, catalog.bases, revision)
+    return point if point and point.cluster_id == branch.cluster_id else None
+
+
 def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
     by_name = {backup.name: backup for backup in backups}
     return [by_name[contents.name] for contents in restorable_series(map(_contents, by_name.values()))]
@@ -448,7 +471,7 @@ def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
 def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now: datetime) -> Failed | None:
     """Return a refusal if the store shows later writes than the point has. The user would lose them unawares."""
     for ancestor in ancestry:
-        has_point = ancestor.includes(point.base)
+        has_point = ancestor.timeline.cluster_id == point.cluster_id
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
@@ -469,7 +492,8 @@ def _complete_until(ancestry: Sequence[Ancestor], point: Point) -> datetime | No
     """Return the time until which no backup can have writes that the point lacks. An empty point rules out none."""
     if not point.base.keys and not point.needs_replay:
         return None
-    is_start_of_child = any(item.includes(point.base) and item.revision == point.revision for item in ancestry)
+    starts = {(item.timeline.cluster_id, item.revision) for item in ancestry}
+    is_start_of_child = (point.cluster_id, point.revision) in starts
     return ancestry[0].timeline.last_time if is_start_of_child else point.time
 
 

@@ -15,6 +15,7 @@ timelines are never compared, because the revision bump of a restore follows the
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
+from itertools import groupby, takewhile
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
@@ -104,10 +105,12 @@ class Timelines:
 
     @classmethod
     def of(cls, catalog: Catalog, known: KnownCluster) -> Self:
-        """Group the catalog. `known` adds to it only if the store has backups of a cluster with that name."""
+        """Group the catalog. `known` adds to it only if the store knows a cluster with that name."""
         histories: dict[str, frozenset[str]] = {}
         for manifest in catalog.manifests:
             histories[manifest.cluster_key] = histories.get(manifest.cluster_key, frozenset()).union(manifest.history)
+        for cluster, markers in groupby(catalog.recording.history, key=lambda marker: marker.cluster_key):
+            histories[cluster] = histories.get(cluster, frozenset()).union(marker.entry for marker in markers)
         if known.key in histories:
             histories[known.key] = histories[known.key].union(known.history)
         timelines = {timeline.name: timeline for timeline in _stored_timelines(catalog)}
@@ -150,13 +153,12 @@ class Timelines:
         return next((item for item in reversed(self.all) if item.has_data and item.may_belong_to(head.cluster)), None)
 
     def replaced_by(self, head: Timeline, history: Iterable[str]) -> Timeline | None:
-        """Return where a rollback of the head would lead, if it began with a restore in place.
+        """Return where a rollback of the last restore of the head leads, if the store has that timeline.
 
         `history` is that of one of its backups. Unlike `histories`, it lacks the entries of earlier EtcdClusters.
         """
-        fork, former_ids = self._fork_of(head), former_cluster_ids(history)
-        if fork is None or fork.revision is None:
-            return None
+        recovered = takewhile(lambda ancestor: ancestor.revision is None, self.ancestry(head))
+        former_ids = former_cluster_ids(history) - {ancestor.timeline.cluster_id for ancestor in recovered}
         return next((timeline for timeline in reversed(self.all) if timeline.cluster_id in former_ids), None)
 
     def accepted_at(self, timeline: Timeline) -> datetime | None:

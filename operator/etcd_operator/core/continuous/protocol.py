@@ -20,6 +20,7 @@ class RecorderTask:
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
         recipients: The age public keys to encrypt for. Empty for no encryption.
+        history: The entries of the cluster's restore history that name an etcd cluster ID.
     """
 
     namespace: str
@@ -29,6 +30,7 @@ class RecorderTask:
     certificate: str = ""
     recipients: tuple[str, ...] = ()
     interval_seconds: float
+    history: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -1,7 +1,7 @@
-"""The names of segments, and the summary of many segments. `agent.continuous.codec` defines their content."""
+"""The names of segments and markers, and the summary of many. `agent.continuous.codec` defines a segment's content."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, Self
@@ -14,6 +14,7 @@ _SEGMENT_NAME: Final = re.compile(
     rf"{_REVISIONS}\.(\d{{1,13}})-(\d{{1,13}})\.([0-9a-f]{{{CHECKSUM_CHARS}}})\.zst(\.age)?", re.ASCII
 )
 _INVALID_NAME: Final = re.compile(rf"{_REVISIONS}\.(\d{{1,13}})\.invalid", re.ASCII)
+_HISTORY_NAME: Final = re.compile(r"([a-z0-9-]{1,63})_([a-z0-9.-]{1,63})_([a-z0-9.-]{1,80})_([a-z]{1,10})\.history")
 
 
 def segment_folder(schedule: str) -> str:
@@ -105,6 +106,29 @@ class Segment:
         return cls(span=span, checksum=match[6], is_encrypted=bool(match[7])) if is_valid else None
 
 
+@dataclass(frozen=True, kw_only=True, slots=True, order=True)
+class HistoryMarker:
+    """An empty file that names one entry of an EtcdCluster's restore history. It precedes the next backup."""
+
+    namespace: str
+    cluster: str
+    entry: str
+
+    @property
+    def cluster_key(self) -> str:
+        return f"{self.namespace}/{self.cluster}"
+
+    @property
+    def name(self) -> str:
+        return f"{self.namespace}_{self.cluster}_{self.entry.replace('/', '_')}.history"
+
+    @classmethod
+    def parse(cls, name: str) -> Self | None:
+        """Return None if the file is not such a marker."""
+        match = _HISTORY_NAME.fullmatch(name)
+        return cls(namespace=match[1], cluster=match[2], entry=f"{match[3]}/{match[4]}") if match else None
+
+
 def _revision_range(span: Span) -> str:
     """The revisions are padded, so that a store lists the files of a timeline in order."""
     return f"{span.timeline}.{span.first_revision:019d}-{span.last_revision:019d}"
@@ -121,20 +145,31 @@ class Recording:
     Attributes:
         spans: Sorted by timeline and revision. They can overlap.
         invalid: The revisions that failed a test, and must not be replayed.
+        history: Sorted.
     """
 
     spans: tuple[Span, ...] = ()
     invalid: tuple[Span, ...] = ()
+    history: tuple[HistoryMarker, ...] = ()
+
+    @classmethod
+    def join(cls, recordings: Collection["Recording"]) -> Self:
+        invalid = tuple(span for recording in recordings for span in recording.invalid)
+        history = tuple(sorted({marker for recording in recordings for marker in recording.history}))
+        spans = (span for recording in recordings for span in recording.spans)
+        return cls(invalid=invalid, history=history).with_spans(spans)
 
     def with_files(self, names: Iterable[str]) -> Self:
         """Add files of the segment folder, in any order. Other files are ignored."""
-        spans, invalid = [], list(self.invalid)
+        spans, invalid, history = [], list(self.invalid), set(self.history)
         for name in names:
             if segment := Segment.parse(name):
                 spans.append(segment.span)
             elif match := _INVALID_NAME.fullmatch(name):
                 invalid.append(_matched_span(match))
-        return replace(self.with_spans(spans), invalid=tuple(dict.fromkeys(invalid)))
+            elif marker := HistoryMarker.parse(name):
+                history.add(marker)
+        return replace(self.with_spans(spans), invalid=tuple(dict.fromkeys(invalid)), history=tuple(sorted(history)))
 
     def with_spans(self, added: Iterable[Span]) -> Self:
         spans = sorted((*self.spans, *added), key=_position)

@@ -4,6 +4,7 @@ The file is a tree of pages. Its root lists the buckets, and each bucket is a tr
 checked and no page is read twice, so a crafted file cannot cause a loop or a large allocation.
 """
 
+import operator
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -114,20 +115,18 @@ class Database:
         """The size of the pages that were read. After all buckets have been read, this is etcd's `dbSizeInUse`."""
         return self._visited_pages * self.header.page_bytes
 
-    def buckets(self) -> Iterator[tuple[bytes, Iterator[Entry]]]:
-        """Yield the name of each bucket, and an iterator over its entries in the order of their keys."""
+    def buckets(self, *, reverse: bool = False) -> Iterator[tuple[bytes, Iterator[Entry]]]:
+        """Yield the name of each bucket, and an iterator over its entries in the order of their keys, or in reverse."""
         for entry in self._walk(self.header.root_page):
             if not entry.is_bucket or len(entry.value) < BUCKET_HEADER.size:
                 raise _corrupt()
             root_page, _ = BUCKET_HEADER.unpack_from(entry.value)
             if root_page:
-                yield entry.key, self._walk(root_page)
+                yield entry.key, self._walk(root_page, reverse=reverse)
             else:
                 page = entry.value[BUCKET_HEADER.size :]
-                yield (
-                    entry.key,
-                    self._leaf_entries(page, offset=entry.value_start + BUCKET_HEADER.size, size_bytes=len(page)),
-                )
+                entries = self._leaf_entries(page, offset=entry.value_start + BUCKET_HEADER.size, size_bytes=len(page))
+                yield entry.key, reversed(list(entries)) if reverse else entries
 
     def read_value(self, entry: Entry) -> bytes:
         """Return the complete value of an entry, however large it is."""
@@ -136,19 +135,22 @@ class Database:
         self._file.seek(entry.value_start)
         return self._file.read(entry.value_end - entry.value_start)
 
-    def _walk(self, root_page: int) -> Iterator[Entry]:
+    def _walk(self, root_page: int, *, reverse: bool = False) -> Iterator[Entry]:
         self._visit(root_page)
         pending, previous_key = [root_page], b""
+        is_in_order = operator.gt if reverse else operator.lt
         while pending:
             page_id = pending.pop()
             page, size_bytes = self._read_page(page_id)
             if PAGE_HEADER.unpack_from(page)[1] == BRANCH_PAGE:
-                for _, _, child in reversed(list(BRANCH_ELEMENT.iter_unpack(_elements(page)))):
+                children = [child for _, _, child in BRANCH_ELEMENT.iter_unpack(_elements(page))]
+                for child in children if reverse else reversed(children):
                     self._visit(child)
                     pending.append(child)
                 continue
-            for entry in self._leaf_entries(page, offset=page_id * self.header.page_bytes, size_bytes=size_bytes):
-                if entry.key <= previous_key:
+            entries = self._leaf_entries(page, offset=page_id * self.header.page_bytes, size_bytes=size_bytes)
+            for entry in reversed(list(entries)) if reverse else entries:
+                if not entry.key or (previous_key and not is_in_order(previous_key, entry.key)):
                     raise _corrupt()
                 previous_key = entry.key
                 yield entry

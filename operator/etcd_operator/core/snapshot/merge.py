@@ -118,7 +118,7 @@ class MergePlanner:
 
     Attributes:
         revision: The revision that has been reached. At first, it is the one at which etcd would start on the base.
-        base_fingerprint: The CRC-32 of the encoded key-value pairs that the base's last revision has put.
+        base_fingerprint: That of the base's last revision.
         owner_roles: The roles that record the owners of key prefixes. At first, they are those of the base. The caller
             updates them. All other roles, and all users, are those of the base.
     """
@@ -136,8 +136,7 @@ class MergePlanner:
         self._latest: dict[bytes, int] = {}
         #: By the digest of each key with a lease: the lease's ID, and its TTL if that was recorded.
         self._leases: dict[bytes, tuple[int, int]] = {}
-        self.revision = 0
-        self.base_fingerprint = 0
+        self.revision, self.base_fingerprint = read_last_revision(base)
         self.owner_roles = _read_owner_roles(base)
         self._read_base(on_progress)
 
@@ -151,16 +150,7 @@ class MergePlanner:
         for entry in _key_entries(database):
             on_progress(database.visited_bytes, database.header.size_bytes)
             revision, write = main_revision(entry.key), _parse_entry(entry.key, database.read_value(entry))
-            if revision != self.revision:
-                self.revision = revision
-                self.base_fingerprint = 0
-            if write.version:
-                self.base_fingerprint = zlib.crc32(write.encoded, self.base_fingerprint)
             self._add_write(revision, _digest(write.key), write)
-        # Old releases remove a deletion at the compacted revision, even if it is the last write. An empty etcd is at 1.
-        if self.revision < max(self._base_compaction, 1):
-            self.revision = max(self._base_compaction, 1)
-            self.base_fingerprint = 0
 
     def add(self, revision: int, writes: Iterable[Write]) -> None:
         """Append the next revision. After `DivergedError`, the planner cannot be used."""
@@ -174,6 +164,11 @@ class MergePlanner:
             self._add_write(revision, digest, write)
         if revision != self.revision + 1 or len(self._entry_sizes) == count:
             raise DivergedError(revision)
+        self.revision = revision
+
+    def bump(self, revision: int) -> None:
+        """Advance without a write, as a restore does. The result must be compacted later, and `add` must follow."""
+        assert self.revision < revision <= self._compaction
         self.revision = revision
 
     def _add_write(self, revision: int, digest: bytes, write: Write) -> None:
@@ -283,13 +278,36 @@ class MergeWriter:
         return sha256.hexdigest()
 
 
+def read_last_revision(snapshot: BinaryIO) -> tuple[int, int]:
+    """Return the revision at which etcd would start on the snapshot, and its fingerprint. Only its pages are read.
+
+    The fingerprint is the CRC-32 of the encoded key-value pairs that the revision has put.
+
+    Raises:
+        InvalidSnapshotError: The snapshot is damaged.
+    """
+    # Old releases remove a deletion at the compacted revision, even if it is the last write. An empty etcd is at 1.
+    revision = max(read_settings(snapshot).compacted_revision, 1)
+    database, puts = Database(snapshot), list[Entry]()
+    for entry in _key_entries(database, reverse=True):
+        if main_revision(entry.key) < revision:
+            break
+        revision = main_revision(entry.key)
+        if len(entry.key) == REVISION_BYTES:
+            puts.append(entry)
+    fingerprint = 0
+    for entry in reversed(puts):
+        fingerprint = zlib.crc32(database.read_value(entry), fingerprint)
+    return revision, fingerprint
+
+
 def _digest(key: bytes) -> bytes:
     """Stand for a key of any length. Unlike with `hash`, nobody can find two keys that collide."""
     return hashlib.blake2s(key, digest_size=15).digest()
 
 
-def _key_entries(database: Database) -> Iterator[Entry]:
-    return next(entries for name, entries in database.buckets() if name == b"key")
+def _key_entries(database: Database, *, reverse: bool = False) -> Iterator[Entry]:
+    return next(entries for name, entries in database.buckets(reverse=reverse) if name == b"key")
 
 
 def _read_owner_roles(base: BinaryIO) -> frozenset[str]:

@@ -22,8 +22,8 @@ with_and_without_recording = pytest.mark.parametrize("is_recorded", [True, False
 as_restore_and_bootstrap = pytest.mark.parametrize("kind", ["EtcdRestore", "EtcdCluster"])
 
 
-def start_production(world: Simulation, *, is_recorded: bool = True, keep_last: int = 3) -> None:
-    world.user.create_cluster("a")
+def start_production(world: Simulation, *, is_recorded: bool = True, keep_last: int = 3, members: int = 1) -> None:
+    world.user.create_cluster("a", members=members)
     world.settle()
     world.user.fill("a", 100)
     world.user.schedule("a", keep_last, continuous={"enabled": is_recorded})
@@ -463,6 +463,86 @@ def test_rebuild_asks_if_no_backup_has_followed_a_restore(world: Simulation, kin
         start_empty(world)
     restored, _ = request(world, kind, FROM_SCHEDULE)
     assert request(world, kind, FROM_SCHEDULE | restored) == []
+    assert world.keys("a") == expected
+
+
+@as_restore_and_bootstrap
+@pytest.mark.sampled(every=2)
+def test_rebuild_asks_if_no_backup_has_followed_a_rollback(world: Simulation, kind: Kind) -> None:
+    start_production(world, is_recorded=False)
+    world.user.fill("a", 5)
+    expected = world.keys("a")
+    world.user.restore("a-back", FROM_SCHEDULE)
+    world.settle()
+    write_and_store(world)
+    world.user.edit(*SCHEDULE, suspend=True)
+    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.settle()
+    lose_everything(world)
+    world.user.edit(*SCHEDULE, suspend=False)
+    if kind == "EtcdRestore":
+        start_empty(world)
+    rolled_back, _ = request(world, kind, FROM_SCHEDULE)
+    assert request(world, kind, FROM_SCHEDULE | rolled_back) == []
+    assert world.keys("a") == expected
+
+
+def fork_without_a_base(world: Simulation, operation: str) -> None:
+    """Switch to other data while no backup completes, and wait until clients can use it."""
+    if operation == "rollback":
+        world.user.restore("a-back", FROM_SCHEDULE, safetySnapshot=False)
+        world.settle()
+        write_and_store(world)
+    earlier_id, world.jobs.are_backups_slow = cluster_id(world), True
+    if operation == "restore":
+        world.user.restore("a-back", FROM_SCHEDULE | {"name": backups_of(world, earlier_id)[0]}, safetySnapshot=False)
+    elif operation == "rollback":
+        world.user.edit("EtcdRestore", "a-back", rollback=True)
+    elif operation == "recovery":
+        for member in ("a-0", "a-2"):
+            world.faults.wipe(member)
+        world.run_until(lambda: world.status(*CLUSTER).get("quorumLost"))
+        world.run(5, seconds=20)
+        world.user.recover("a", "a-1")
+    else:
+        lose_everything(world)
+        world.user.rebuild("a", FROM_SCHEDULE)
+    world.run_until(lambda: world.is_ready(*CLUSTER) and cluster_id(world) != earlier_id)
+
+
+@pytest.mark.parametrize("has_writes", [True, False], ids=["written", "idle"])
+@pytest.mark.parametrize("operations", ["restore", "rollback", "recovery", "rebuild", "restore rebuild recovery"])
+@pytest.mark.sampled(every=5)
+def test_loss_before_the_first_base_loses_no_recorded_write(
+    world: Simulation, operations: str, has_writes: bool
+) -> None:
+    start_production(world, members=3 if "recovery" in operations else 1)
+    write_and_store(world)
+    for operation in operations.split():
+        fork_without_a_base(world, operation)
+        expected = write_and_store(world, 40 * has_writes)
+    assert not backups_of(world, cluster_id(world))
+    world.faults.lose_all_objects()
+    world.jobs.are_backups_slow = False
+    for _ in range(2):  # The rebuilt cluster continues the lost one, so the next loss has only one history too.
+        assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == [], world.describe()
+        assert world.keys("a") == expected
+        expected = write_and_store(world)
+    assert world.is_ready(*SCHEDULE), world.describe()
+
+
+@pytest.mark.slow
+def test_rebuild_asks_if_a_recovery_kept_a_write_that_was_never_recorded(world: Simulation) -> None:
+    start_production(world, members=3)
+    expected = write_and_store(world)
+    world.recorders.hang = True
+    world.user.fill("a", 1)
+    fork_without_a_base(world, "recovery")
+    world.recorders.hang = False
+    write_and_store(world)
+    (nearest,) = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+    assert "Cannot restore the writes of cluster ID" in world.status(*CLUSTER)["message"]
+    request(world, "EtcdCluster", nearest)
     assert world.keys("a") == expected
 
 

@@ -126,7 +126,7 @@ class Downloads:
             path, revision = folder / "snapshot.db", requested_revision(os.environ)
             target = merging.MergeTarget(revision=revision) if revision else None
             result = run_async(fetch(self._bucket, os.environ[NAME_VARIABLE], path, target=target))
-            return replace(self.read(path.read_bytes()), inherited=result["inherited"])
+            return replace(self.read(path.read_bytes()), cluster_id=result["cluster_id"], inherited=result["inherited"])
 
     def read(self, snapshot: bytes) -> Backup:
         """Return the content of the file that the running container has downloaded."""
@@ -167,6 +167,9 @@ class _Merge:
         for entry in writes:
             self.bucket.create_revisions.setdefault(entry, revision)
             self.writes.append(entry)
+        self.revision = revision
+
+    def bump(self, revision: int) -> None:
         self.revision = revision
 
     def finish(self) -> "_Merge":

@@ -111,6 +111,7 @@ class Faults:
         self.repair_operator()
         world.close_other_sites()
         world.jobs.hang = False
+        world.jobs.are_backups_slow = False
         world.recorders.hang = False
         world.bucket.set_state("up")
         world.source.is_reachable = True

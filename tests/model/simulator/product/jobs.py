@@ -82,6 +82,8 @@ class Jobs:
         self._bucket = bucket
         #: Whether running pods make no progress.
         self.hang = False
+        #: Whether only the pods of Jobs hang, as if each backup took long.
+        self.are_backups_slow = False
         #: How often a failing container without a Job runs before the operator sees it.
         self.attempts_per_step = 1
         #: What a hanging pod answers when the operator asks for its progress.
@@ -128,7 +130,7 @@ class Jobs:
         running = next((pod for pod in pods if pod["status"]["phase"] == "Running"), None)
         if running is None:
             self._start_pod(job, len(pods))
-        elif (is_stopped := "activeDeadlineSeconds" in running["spec"]) or not self.hang:
+        elif (is_stopped := "activeDeadlineSeconds" in running["spec"]) or not (self.hang or self.are_backups_slow):
             report = _INTERRUPTED if is_stopped else self._run_agent(_containers(running)[0])
             self._finish_pod(running, report)
             self._update_job(job, report, attempts=len(pods))

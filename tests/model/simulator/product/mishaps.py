@@ -253,12 +253,23 @@ def _lose_all_objects(scene: Scene) -> None:
             world.ledger.leaving_old_etcd.add(name)
 
 
+def _lose_all_objects_twice(scene: Scene) -> None:
+    """The second loss comes before the first backup of the rebuilt cluster."""
+    have_stored_data(scene)
+    scene.world.jobs.are_backups_slow = True
+    _lose_all_objects(scene)
+    scene.world.run(25, seconds=3)
+    _lose_all_objects(scene)
+    scene.world.jobs.are_backups_slow = False
+
+
 #: What tests the selection of the latest point. A history adds these more often than other mishaps.
 DISASTERS: dict[str, Action] = {
     "objects vanish from the store": _lose_stored_objects,
     "a drill writes to the store": _drill,
     "a second cluster writes to the store": _add_second_writer,
     "all Kubernetes objects are lost": _lose_all_objects,
+    "all Kubernetes objects are lost twice": _lose_all_objects_twice,
 }
 MISHAPS: dict[str, Action] = {
     "the operator is down": lambda scene: scene.world.faults.stop_operator(),

@@ -389,9 +389,9 @@ class Promises:
             self._target_times[selected.backup, selected.revision].add(time)
 
     def _check_replay(self, backup: str, result: Backup) -> None:
-        timeline = self._world.timelines.by_id.get(result.cluster_id)
-        if timeline and result.revision > self._world.bucket.backups[backup].manifest.revision:
-            require(1, result.keys == timeline.keys_at(result.revision), f"the replay of {backup} is not exact")
+        point = self._world.timelines.point_of(result.cluster_id, result.revision)
+        if point and result.revision > self._world.bucket.backups[backup].manifest.revision:
+            require(1, result.keys == point.timeline.keys_at(result.revision), f"the replay of {backup} is not exact")
         for time in self._target_times[backup, result.revision]:
             self._check_replay_to(time, result.cluster_id, result.keys)
 

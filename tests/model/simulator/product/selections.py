@@ -77,8 +77,7 @@ class SelectionCheck:
 
     def _point_of(self, backup: str, revision: int) -> Point | None:
         stored = self._world.bucket.backups.get(backup)
-        timeline = self._world.timelines.by_id.get(stored.manifest.cluster_id) if stored else None
-        return Point(timeline, revision) if timeline else None
+        return self._world.timelines.point_of(stored.manifest.cluster_id, revision) if stored else None
 
     def _is_latest_of(self, timeline: Timeline, point: Point | None) -> bool:
         """Whether the point has all stored writes of the timeline, and none that a restore has undone."""
@@ -115,7 +114,7 @@ class SelectionCheck:
     def _find_missing_candidate(self, expected: Point) -> str:
         message = self._selected.refusal
         points = [self._point_of(*candidate) for candidate in candidates_in(message)]
-        if not self._holdings.bases_for(expected) or _MORE_CANDIDATES.search(message):
+        if not self._holdings.bases_for(expected, self._only) or _MORE_CANDIDATES.search(message):
             return ""
         if self._world.bucket.has_lost_objects:
             return "" if points else f"the refusal names no candidate, although {expected} can be restored: {message}"
@@ -133,13 +132,17 @@ class SelectionCheck:
             return ""
         if query.name and query.target.revision:
             point = self._point_of(query.name, query.target.revision)
-            bases = self._holdings.bases_for(point) if point and self._only in ("", cluster_of(query.name)) else []
+            bases = (
+                self._holdings.bases_for(point, self._only)
+                if point and self._only in ("", cluster_of(query.name))
+                else []
+            )
             return message if any(base.manifest.name == query.name for base in bases) else ""
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
             return ""
         is_extraordinary = (
-            not self._holdings.bases_for(expected)
+            not self._holdings.bases_for(expected, self._only)
             or self._has_unrecorded_writes(current, expected)
             or self._is_empty_beside_data(current)
             or ("A restore began" in message and self._was_lost_during_restore(current, expected))

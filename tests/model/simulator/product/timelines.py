@@ -3,6 +3,7 @@
 Nothing here reads a restore history or calls `core.catalog`, so a fault in either cannot hide itself.
 """
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -27,6 +28,7 @@ class Timeline:
         fork_revision: The parent's revision in that data. None if it was taken from the parent's volumes.
         replaced: The timeline whose members were switched to this one.
         chosen_at: When the user preferred it to all other histories, having seen them.
+        parent_revision, start_revision: The revision of its first data before and after the revision bump, or 0.
         log: The committed entries. The first one has the revision `revision_offset + 1`.
     """
 
@@ -41,6 +43,8 @@ class Timeline:
     replaced: "Timeline | None"
     chosen_at: datetime | None
     revision_offset: int
+    parent_revision: int
+    start_revision: int
     log: list[tuple[int, str]] = field(default_factory=list, repr=False)
 
     def __repr__(self) -> str:
@@ -84,6 +88,15 @@ class Timelines:
     #: By etcd cluster ID, the time of the last backup that the user accepted in place of all earlier ones.
     accepted: dict[str, datetime] = field(default_factory=dict)
 
+    def point_of(self, base_cluster_id: str, revision: int) -> Point | None:
+        """Return the point that a backup of this etcd cluster and a revision mean. It can be one of a descendant."""
+        base = self.by_id.get(base_cluster_id)
+        for timeline in self.by_id.values():
+            has_revision = timeline.start_revision < revision <= timeline.revision_offset + len(timeline.log)
+            if has_revision and base in dict(timeline.ancestry()):
+                return Point(timeline, revision)
+        return Point(base, revision) if base else None
+
 
 class Holdings:
     """The intact backups and segments that the store has now."""
@@ -91,6 +104,7 @@ class Holdings:
     def __init__(self, bucket: ObjectStore) -> None:
         self._backups = list(bucket.intact_backups())
         self._spans = sorted(bucket.intact_spans(), key=lambda span: span.first_revision)
+        self._markers = [name for name in bucket.segment_names() if name.endswith(".history")]
 
     def backups(self, timeline: Timeline) -> list[StoredBackup]:
         return [backup for backup in self._backups if backup.manifest.cluster_id == timeline.cluster_id]
@@ -102,8 +116,12 @@ class Holdings:
         return [span for span in self._all_spans(timeline) if span.first_revision <= span.last_revision]
 
     def shows(self, timeline: Timeline) -> bool:
-        """Whether anything in the store shows that the timeline has served."""
-        return bool(self.backups(timeline) or self._writes(timeline))
+        """Whether anything in the store shows that the timeline has served, or was about to."""
+        return bool(self.backups(timeline) or self._writes(timeline)) or self._has_marker(timeline, "source")
+
+    def _has_marker(self, timeline: Timeline, kind: str) -> bool:
+        child = rf"\.{timeline.cluster_id}\.\d+" if kind == "source" else rf"_{timeline.cluster_id}[.\d]+"
+        return any(re.search(rf"{child}_{kind}\.history", name) for name in self._markers)
 
     def has_data(self, timeline: Timeline) -> bool:
         """Whether the store has a key or a write of the timeline, other than in a safety snapshot."""
@@ -134,13 +152,17 @@ class Holdings:
                 return Point(ancestor, max(included))
         return None
 
-    def bases_for(self, point: Point) -> list[StoredBackup]:
-        """Return the backups from which a replay reaches the point."""
-        bases = []
-        for backup in self.backups(point.timeline):
-            reached = backup.manifest.revision
-            for span in self._writes(point.timeline):
-                reached = max(reached, span.last_revision) if span.first_revision <= reached + 1 else reached
-            if backup.manifest.revision <= point.revision <= reached:
-                bases.append(backup)
+    def bases_for(self, point: Point, cluster: str = "") -> list[StoredBackup]:
+        """Return the backups from which a replay reaches the point. With `cluster`, only those of that EtcdCluster."""
+        timeline, parent = point.timeline, point.timeline.parent
+        bases = [backup for backup in self.backups(timeline) if self._reaches(backup.manifest.revision, point)]
+        is_linked = self._has_marker(timeline, "source") and self._has_marker(timeline, "origin")
+        if parent and cluster in ("", parent.cluster) and is_linked and self._reaches(timeline.start_revision, point):
+            bases += self.bases_for(Point(parent, timeline.parent_revision), cluster)
         return bases
+
+    def _reaches(self, revision: int, point: Point) -> bool:
+        reached = revision
+        for span in self._writes(point.timeline):
+            reached = max(reached, span.last_revision) if span.first_revision <= reached + 1 else reached
+        return revision <= point.revision <= reached

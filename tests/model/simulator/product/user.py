@@ -320,8 +320,10 @@ class User:
 
     def _record_choice(self, cluster: str, source: Manifest) -> None:
         if "revision" in source and (stored := self._world.bucket.backups.get(source.get("name", ""))):
-            point = (cluster, stored.manifest.cluster_id, source["revision"])
-            self._world.timelines.choices.setdefault(point, self._world.now)
+            timelines, cluster_id = self._world.timelines, stored.manifest.cluster_id
+            if point := timelines.point_of(cluster_id, source["revision"]):
+                cluster_id = point.timeline.cluster_id
+            timelines.choices.setdefault((cluster, cluster_id, source["revision"]), self._world.now)
 
     def _source_fields(self, cluster: str, source: Manifest) -> Manifest:
         stored = self._world.bucket.backups.values()

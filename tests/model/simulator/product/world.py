@@ -205,6 +205,8 @@ class ProductWorld:
             replaced=max(earlier, key=lambda item: item.started_at, default=None),
             chosen_at=timelines.choices.get((cluster, source.cluster_id, source.revision)) if source else None,
             revision_offset=data.revision_offset,
+            parent_revision=source.revision if source else 0,
+            start_revision=data.revision_offset + len(source.entries) if source else 0,
         )
         return timeline
 

@@ -11,10 +11,22 @@ from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.segments import HistoryMarker
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, parse_result
 from etcd_operator.core.kube.timestamps import timestamp
-from support.catalogs import accepted, at, backup, catalog, find_other_histories, forked, name_at, segments
+from support.catalogs import (
+    accepted,
+    at,
+    backup,
+    catalog,
+    find_other_histories,
+    forked,
+    markers,
+    name_at,
+    segments,
+    started,
+)
 
 NOW = at(10_000)
 #: Two backups of production, and its writes until minute 90.
@@ -243,22 +255,6 @@ def test_writes_of_a_timeline_without_a_base_are_not_skipped(cluster: KnownClust
     assert "continues another" not in message
 
 
-@pytest.mark.parametrize("is_held", [False, True])
-def test_rollback_without_a_base_offers_the_data_that_the_restore_replaced(is_held: bool) -> None:
-    history = forked("a1", 200, "c1", 95, replaced="a1")
-    restored = backup("c1", 96, 9000, history=history, keys=3 if is_held else 100)
-    stored = catalog(*PRODUCTION, restored, segments("c2", 9901, 9905, 100, 101))
-    assert candidates(stored)[-2:] == [(name_at(96), 9000), (name_at(60), 300)]
-    known = query("c2", history + forked("c1", None, "c2", 99, replaced="c1"))
-    assert "rolled back" not in refusal(stored, known).message
-
-
-@pytest.mark.parametrize("history", [forked("a1", 300, "c1", 95), forked("a1", None, "c1", 95, replaced="a1")])
-def test_data_before_a_rebuild_or_a_recovery_is_not_offered_again(history: tuple[str, ...]) -> None:
-    stored = catalog(*PRODUCTION, backup("c1", 96, 9000, history=history), segments("c2", 9901, 9905, 100, 101))
-    assert candidates(stored) == [(name_at(96), 9000)]
-
-
 def test_cluster_that_was_lost_before_any_backup_is_told_how_to_start_empty() -> None:
     assert "To start empty, use another prefix" in refusal(catalog(PRODUCTION[2])).message
 
@@ -279,7 +275,120 @@ def test_safety_snapshot_of_a_failed_restore_is_no_history() -> None:
     assert point(catalog(*PRODUCTION, backup("e1", 100, 50, safety_snapshot=True)), query("e1")) == (name_at(60), 300)
 
 
+# --- A timeline whose origin the recorder has stored
+
+#: The writes of "c1", which started at revision 9000 and has no backup.
+RESTORED_WRITES = segments("c1", 9001, 9005, 100, 101)
+
+
+def origin_of_c1(parent_revision: int = 300, *, from_volumes: bool = False) -> tuple[HistoryMarker, ...]:
+    fork = forked("a1", None if from_volumes else parent_revision, "c1", 99, replaced="a1")
+    return markers(fork + started("c1", parent_revision, 9000))
+
+
+@pytest.mark.parametrize("schedule", ["", "s"])
+@pytest.mark.parametrize("cluster_id", ["", "c1", "e1"], ids=["lost", "running", "created again"])
+@pytest.mark.parametrize(
+    ("origin", "base"),
+    [(origin_of_c1(), 60), (origin_of_c1(150), 0), (origin_of_c1(290, from_volumes=True), 60)],
+    ids=["rebuild", "earlier point", "recovery"],
+)
+def test_writes_before_the_first_base_are_replayed_on_a_base_of_the_parent(
+    origin: tuple[HistoryMarker, ...], base: int, cluster_id: str, schedule: str
+) -> None:
+    stored = catalog(*PRODUCTION, *origin, RESTORED_WRITES)
+    result = select(stored, query(cluster_id, schedule=schedule), NOW)
+    assert isinstance(result, Point)
+    assert (result.base.name, result.cluster_id, result.revision) == (name_at(base), "c1", 9005)
+    assert (result.time, result.note) == (at(101), "")
+    for name in ("", name_at(base)):
+        assert point(stored, query(name=name, target=Target(revision=9003))) == (name_at(base), 9003)
+
+
+@pytest.mark.parametrize(("parent_revision", "has_writes"), [(9003, True), (9000, False)])
+def test_replay_crosses_several_forks(parent_revision: int, has_writes: bool) -> None:
+    second = markers(forked("c1", None, "c2", 102, replaced="c1") + started("c2", parent_revision, 9900))
+    stored = catalog(*PRODUCTION, *origin_of_c1(), *[RESTORED_WRITES][:has_writes], *second)
+    assert point(stored) == (name_at(60), 9005 if has_writes else 300)
+    later = segments("c2", 9901, 9902, 103, 104)
+    stored = catalog(*PRODUCTION, *origin_of_c1(), *[RESTORED_WRITES][:has_writes], *second, later)
+    assert point(stored) == (name_at(60), 9902)
+
+
+def test_backup_that_was_restored_by_itself_needs_no_segments_of_the_parent() -> None:
+    stored = catalog(backup("a1", 0, 100, latest_revision=105), *origin_of_c1(103), RESTORED_WRITES)
+    assert point(stored) == (name_at(0), 9005)
+
+
+def test_backup_that_may_follow_the_fork_is_the_last_choice() -> None:
+    later = backup("a1", 80, 248, latest_revision=255)
+    assert point(catalog(*PRODUCTION, later, *origin_of_c1(250), RESTORED_WRITES)) == (name_at(60), 9005)
+
+
+@pytest.mark.parametrize(
+    "contents",
+    [
+        (*origin_of_c1(301, from_volumes=True), RESTORED_WRITES),
+        (*origin_of_c1(), segments("c1", 9002, 9005, 100, 101)),
+        (*markers(forked("a1", 300, "c1", 99, replaced="a1")), RESTORED_WRITES),
+    ],
+    ids=["unrecorded write of the parent", "first write is missing", "no origin"],
+)
+def test_fork_with_a_gap_is_not_replayed(contents: Any) -> None:
+    assert candidates(catalog(*PRODUCTION, *contents)) == [(name_at(60), 300)]
+
+
+def test_gap_after_the_first_writes_offers_those() -> None:
+    stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES, segments("c1", 9007, 9009, 102, 103))
+    assert candidates(stored) == [(name_at(60), 9005)]
+
+
+@pytest.mark.parametrize("revision", [9000, 9006])
+def test_only_recorded_writes_of_a_child_are_targets(revision: int) -> None:
+    stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES)
+    assert refusal(stored, query(target=Target(revision=revision))).code == ErrorCode.TARGET_NOT_RESTORABLE
+
+
+def test_revision_of_two_children_is_no_target() -> None:
+    sibling = markers(forked("a1", 100, "d1", 99) + started("d1", 100, 9000))
+    stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES, *sibling, segments("d1", 9001, 9009, 100, 101))
+    assert refusal(stored, query(target=Target(revision=9003))).code == ErrorCode.TARGET_NOT_RESTORABLE
+
+
+def test_forged_cycle_of_origins_ends() -> None:
+    history = forked("c2", 9900, "c1", 99) + started("c1", 9900, 9000)
+    history += forked("c1", 9000, "c2", 99) + started("c2", 9000, 9900)
+    stored = catalog(*PRODUCTION, *markers(history), segments("c2", 9901, 9905, 100, 101))
+    assert refusal(stored, query(target=Target(revision=9903))).code == ErrorCode.TARGET_NOT_RESTORABLE
+
+
+def test_marker_of_a_rollback_leads_to_the_earlier_data() -> None:
+    restored = backup("c1", 96, 9000, history=forked("a1", 200, "c1", 95, replaced="a1"))
+    assert point(catalog(*PRODUCTION, restored, *markers(forked("a1", None, "c2", 99, replaced="c1")))) == (
+        name_at(60),
+        300,
+    )
+
+
+def test_markers_of_another_cluster_do_not_end_the_history() -> None:
+    copy = markers(forked("a1", 300, "d1", 99) + started("d1", 300, 9000), cluster="copy")
+    for schedule in ("", "s"):
+        assert point(catalog(*PRODUCTION, *copy), query(schedule=schedule)) == (name_at(60), 300)
+
+
 # --- A restore that no backup has followed
+
+
+@pytest.mark.parametrize("was_recovered", [False, True])
+def test_planned_rollback_offers_the_data_that_the_restore_replaced(was_recovered: bool) -> None:
+    history = forked("a1", 200, "c1", 95, replaced="a1")
+    restored = backup("c1", 96, 9000, history=history)
+    if was_recovered:
+        history += forked("c1", None, "c2", 97, replaced="c1")
+    planned = PlannedRestore(request="back-0123abcd/rollback", backup="", revision=0, expires_at=at(120))
+    fields: dict[str, Any] = {"history": history, "safety_snapshot": True, "planned_restore": str(planned)}
+    snapshot = backup("c2" if was_recovered else "c1", 98, 9900, **fields)
+    assert candidates(catalog(*PRODUCTION, restored, snapshot)) == [(name_at(60), 300), (name_at(98), 9900)]
 
 
 def safety_snapshot(source: str = name_at(0), revision: int = 150) -> StoredBackup:

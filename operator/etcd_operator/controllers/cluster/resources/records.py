@@ -22,7 +22,7 @@ from pydantic.alias_generators import to_camel
 
 from etcd_operator.api.cluster.restore import BootstrapSpec
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, Origin, request_key
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 from etcd_operator.core.budget import KIB, Budget, check_json
 from etcd_operator.core.kube.compare import digest
@@ -178,6 +178,7 @@ class PendingRestore:
         directory_id: ID of the directory that receives the data.
         for_migration: The data is an exact copy of a fenced cluster. It keeps its fence, and `revision_bump` is 0.
         fences: From Stopping on, the IDs of the fences in the staged data, in hex.
+        origin: From Stopping on, that of the staged data.
         revision_bump: The value for `etcdutl snapshot restore --bump-revision`.
         source: For a rollback, the directory to copy. `members` then has only the member whose volume holds that
             directory. "" while the logs of `members` are compared.
@@ -200,6 +201,7 @@ class PendingRestore:
     rollback: bool = False
     for_migration: bool = False
     fences: tuple[str, ...] = ()
+    origin: Origin | None = None
     directory_id: DirectoryId | Literal[""] = ""
     members: tuple[MemberName, ...] = ()
     revision_bump: int = 0

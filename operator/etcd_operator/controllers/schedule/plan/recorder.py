@@ -66,7 +66,8 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return ()
     if observed.cluster_spec is None or _find_obstacle(observed):
         return ()
-    deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image)
+    history = observed.cluster.restore_history or ()
+    deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image, history)
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
     # Applying it again fits the resources into a LimitRange that has changed.

@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.operations.storage.retention import reser
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Fork
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Fork, Origin
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import has_failed, helper_status
@@ -98,10 +98,9 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
         return Plan(waiting=f"{_describe_stage(recovery)} {describe_stopping_pod(state, pod)}")
     if task_of(pod, Purpose.RECOVERY) != recovery.directory_id:
         return Plan.of(Delete.of(pod, "The pod has completed its stage of the recovery."))
-    if isinstance(helper_status(pod), Succeeded):
-        return record_applied_state(
-            _cluster_after_bump(state, recovery), f"Switching {recovery.member} to the data with the higher revision."
-        )
+    if isinstance(status := helper_status(pod), Succeeded):
+        switched = _cluster_after_bump(state, recovery, Origin.of_result(status.result))
+        return record_applied_state(switched, f"Switching {recovery.member} to the data with the higher revision.")
     problem = diagnose_helper_pod(state, recovery.member, pod)
     if not problem:
         progress = state.observed.staging_progress.get(pod.name)
@@ -116,13 +115,16 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
     return Plan(waiting=message)
 
 
-def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> AppliedCluster:
+def _cluster_after_bump(state: ClusterState, recovery: Recovery, origin: Origin | None) -> AppliedCluster:
     """Return the one-member cluster that etcdutl created in the new directory."""
     applied = replace(state.applied, bootstrap_id=recovery.directory_id, members=(recovery.member,))
     member_id = applied.initial_member_id(recovery.member)
     member = replace(applied.member_record(recovery.member), directory_id=recovery.directory_id, member_id=member_id)
     previous_id = state.applied.cluster_id
     fork = Fork(parent=previous_id, revision=None, child=applied.initial_cluster_id, time=state.observed.at)
+    entries = {previous_id + REPLACED_SUFFIX, fork.entry}
+    if origin:
+        entries.add(origin.entry_for(fork.child))
     return replace(
         applied,
         member_records={recovery.member: member},
@@ -132,7 +134,7 @@ def _cluster_after_bump(state: ClusterState, recovery: Recovery) -> AppliedClust
         log_index=0,
         recovery=replace(recovery, phase="Switching"),
         restore=None,  # A pending restore starts over, because its revision bump is now too small.
-        restore_history=applied.restore_history | {previous_id + REPLACED_SUFFIX, fork.entry},
+        restore_history=applied.restore_history | entries,
     )
 
 

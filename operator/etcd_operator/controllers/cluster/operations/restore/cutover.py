@@ -194,6 +194,8 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_i
     """Return the entries that switching to the restored data, which has this cluster ID, adds to the history."""
     applied = state.applied
     entries = {restore.key, _describe_fork(state, restore, cluster_id).entry}
+    if restore.origin:
+        entries.add(restore.origin.entry_for(cluster_id))
     # The same manifest can serve each disaster. How it ended last time says nothing about this time.
     known = {restore.id, *lineage(applied.cluster_id, applied.restore_history)}
     entries.update(entry for entry in restore.inherited if entry.partition("/")[0] not in known)

@@ -216,6 +216,7 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
             for old_member in state.membership.members
         ),
         fences=volumes[0].fences,
+        origin=volumes[0].origin,
         highest_revision=highest_revision(state),
         revision=backup.revision if backup else (previous.revision_before if previous else 0),
         latest_revision=backup.latest_revision if backup else 0,

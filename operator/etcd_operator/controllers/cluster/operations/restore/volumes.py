@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
 from etcd_operator.core.backoff import Backoff
-from etcd_operator.core.backup.restore_history import inherited_entries, split_history
+from etcd_operator.core.backup.restore_history import Origin, inherited_entries, split_history
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -69,6 +69,7 @@ class StagingVolume:
         error_code: The agent's `ErrorCode` for a permanent problem, or "".
         backup: The downloaded backup, or `None` if the pod has not reported one.
         fences: The IDs of the fences in the staged data, in hex. Empty until it is `done`.
+        origin: That of the staged data. None until it is `done`.
     """
 
     member: str
@@ -80,6 +81,7 @@ class StagingVolume:
     error_code: str = ""
     backup: DownloadedBackup | None = None
     fences: tuple[str, ...] = ()
+    origin: Origin | None = None
 
 
 def staging_pod_mark(restore: PendingRestore, claim: Claim) -> str:
@@ -114,7 +116,7 @@ def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str)
             # Without the manifest, the backup's digest, version and revision cannot be checked.
             problem = f"The result of pod {pod.name} is unreadable. Check that the agent image matches the operator."
             return replace(volume, problem=problem, permanent=True)
-        return replace(volume, done=True, fences=_staged_fences(status))
+        return replace(volume, done=True, fences=_staged_fences(status), origin=Origin.of_result(status.result))
     if restore.rollback and (diagnosis := diagnose_rollback_pod(pod)):
         problem, permanent = diagnosis
         return replace(volume, problem=problem, permanent=permanent)
