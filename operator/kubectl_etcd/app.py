@@ -315,7 +315,7 @@ def restore(
     restore_name: Annotated[
         str | None, Option("--name", help="Name of the object to create, or of the EtcdRestore to roll back.")
     ] = None,
-    safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore.")] = True,
+    safety_snapshot: Annotated[bool, Option(help="Back up the current data before the restore or rollback.")] = True,
     identity_secret: IdentitySecret = None,
     expires_after: ExpiresAfter = None,
     yes: Yes = False,

@@ -62,7 +62,8 @@ def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
     Otherwise, a user who repeats the command after a timeout would queue a second restore.
     """
     for other in objects.list_for(kubectl, EtcdRestore, name):
-        if other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
+        is_rolling_back = other.spec.rollback and other.status.phase == "Completed" and not other.status.rollback
+        if is_rolling_back or other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
             advice = "It is part of a migration." if other.is_for_migration else "Wait for it, or delete it first."
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
 
@@ -90,8 +91,7 @@ def roll_back(
     request = {"rollback": True, "safetySnapshot": safety_snapshot and restore.spec.safety_snapshot}
     effects = consequences.of_rollback(restore, datetime.now(UTC), safety_snapshot=request["safetySnapshot"])
     changes.confirm(kubectl, cluster, effects, options)
-    has_ended = restore.status.rollback == "Rejected" or restore.status.phase in FINISHED_RESTORE_PHASES
-    if restore.spec.rollback and has_ended and not options.dry_run:
+    if restore.spec.rollback and restore.status.rollback and not options.dry_run:
         # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
         cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
         removed = progress.Progress("The earlier request was removed.", done=True)

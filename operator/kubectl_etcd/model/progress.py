@@ -179,6 +179,6 @@ def rollback_progress(restore: EtcdRestore) -> Progress:
     degraded = find_condition(restore.status.conditions, "Degraded")
     # A Failed restore can still be rolled back, so only the Degraded reason shows that the rollback was rejected.
     rejections = (RestoreReason.CANNOT_ROLL_BACK, RestoreReason.CLUSTER_DELETED, RestoreReason.SUPERSEDED)
-    if phase == "Skipped" or (degraded and degraded.reason in rejections):
+    if restore.status.rollback == "Skipped" or (degraded and degraded.reason in rejections):
         raise OperationError(f"EtcdRestore {restore.metadata.name} was not rolled back. {restore.status.message}")
     return Progress(_describe(restore), done=phase in ("RolledBack", "Canceled"))

@@ -65,7 +65,7 @@ def upload_claim(
 
     Args:
         storage_class: None selects the members' class. "" selects a PersistentVolume without a class.
-        storage_size: None leaves room for a database that grows to its quota.
+        storage_size: None leaves room for a database that grows to its quota, and for a rollback's snapshot.
 
     Raises:
         CommandError: `storage_size` is too small for the file and the current database.
@@ -73,8 +73,9 @@ def upload_claim(
     database_bytes = cluster.status.largest_database_bytes
     needed_bytes = upload.size + (database_bytes if safety_snapshot else 0)
     if storage_size is None:
-        largest_bytes = max(database_bytes, cluster.spec.options.quota_backend_bytes.bytes) if safety_snapshot else 0
-        storage_size = _capacity_for(upload.size + largest_bytes)
+        largest_bytes = max(database_bytes, cluster.spec.options.quota_backend_bytes.bytes)
+        snapshots_bytes = largest_bytes + upload.size if safety_snapshot else 0
+        storage_size = _capacity_for(upload.size + snapshots_bytes)
     elif storage_size.bytes < needed_bytes * _CAPACITY_FACTOR:
         content = "the file and the safety snapshot" if safety_snapshot else "the file"
         raise CommandError(
@@ -96,7 +97,7 @@ def _capacity_for(content_bytes: int) -> Quantity:
 
 
 def is_claim_unneeded(restore: EtcdRestore) -> bool:
-    """Whether the restore has finished without writing a safety snapshot. A rollback does not read the claim."""
+    """Whether the restore has finished without a safety snapshot. Its rollback then takes none either."""
     may_have_snapshot = restore.spec.safety_snapshot or restore.status.safety_snapshot is not None
     return restore.status.phase in FINISHED_RESTORE_PHASES and not may_have_snapshot
 

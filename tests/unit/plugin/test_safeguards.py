@@ -58,8 +58,15 @@ def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPa
         )
 
 
-@pytest.mark.parametrize("status", [{"phase": "Completed"}, {"phase": "Starting", "rollback": "Rejected"}])
-def test_expired_rollback_is_removed_before_it_is_requested_again(
+@pytest.mark.parametrize(
+    "status",
+    [
+        {"phase": "Completed", "rollback": "Rejected"},
+        {"phase": "Starting", "rollback": "Rejected"},
+        {"phase": "Completed"},
+    ],
+)
+def test_only_a_rejected_rollback_is_removed_before_it_is_requested_again(
     monkeypatch: pytest.MonkeyPatch, status: dict[str, str]
 ) -> None:
     expired = EtcdRestore.model_validate(restores.manifest(rollback=True, status=status))
@@ -71,7 +78,8 @@ def test_expired_rollback_is_removed_before_it_is_requested_again(
     monkeypatch.setattr(changes, "wait", lambda *_, **__: actions.append("wait"))
     monkeypatch.setattr(changes, "finish", lambda *_, **__: None)
     roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None, safety_snapshot=True)
-    assert actions == [{"rollback": False}, "wait", {"rollback": True, "safetySnapshot": True}]
+    removal = [{"rollback": False}, "wait"] if "rollback" in status else []
+    assert actions == [*removal, {"rollback": True, "safetySnapshot": True}]
 
 
 @pytest.mark.parametrize(

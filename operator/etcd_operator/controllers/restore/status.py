@@ -26,7 +26,13 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.ALREADY_FINISHED: "Skipped",
     RestoreReason.ROLLBACK_SKIPPED: "Skipped",
 }
-_SNAPSHOT_REASONS = (RestoreReason.SNAPSHOTTING, RestoreReason.SNAPSHOT_FAILED, RestoreReason.AVAILABILITY_UNKNOWN)
+#: Why a rollback can wait before it is submitted. The restore keeps its phase meanwhile.
+_ROLLBACK_WAITS = (
+    RestoreReason.SNAPSHOTTING,
+    RestoreReason.SNAPSHOT_FAILED,
+    RestoreReason.AVAILABILITY_UNKNOWN,
+    RestoreReason.WAITING_FOR_OTHER_RESTORE,
+)
 #: The value of `status.rollback`, by the reason of the problem.
 _ROLLBACK_BY_REASON: dict[str, str] = {
     RestoreReason.CANNOT_ROLL_BACK: "Rejected",
@@ -100,10 +106,10 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     reason, message = restored.reason, restored.message
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
-    elif status.phase == "Failed" and (status.rollback == "Rejected" or reason in _SNAPSHOT_REASONS):
+    elif status.phase == "Failed" and (status.rollback == "Rejected" or reason in _ROLLBACK_WAITS):
         reason = "Failed"
         message = observed.progress.message if observed.progress else "The restore failed."
-    elif status.phase == "Skipped" and reason in _SNAPSHOT_REASONS:
+    elif status.phase == "Skipped" and reason in _ROLLBACK_WAITS:
         reason, message = RestoreReason.ALREADY_FINISHED, "This object changed no data."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
     update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
@@ -121,7 +127,8 @@ def _conditions(
     ready = ConditionState("Ready", "True" if is_ready else "False", reason, message)
     restored = ConditionState("Restored", "True" if phase == "Completed" else "False", reason, message)
     degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "No action is required.")
-    if phase == "Failed" or (is_blocked and phase not in ("Canceled", "Skipped")):
+    is_as_requested = reason in (RestoreReason.CANCELED, RestoreReason.ALREADY_FINISHED, RestoreReason.ROLLBACK_SKIPPED)
+    if phase == "Failed" or (is_blocked and not is_as_requested):
         degraded = ConditionState("Degraded", "True", reason, message)
     states = (restored, degraded, ready)
     return conditions(states, restore.status.conditions, generation=restore.metadata.generation, at=observed.at)
@@ -140,8 +147,9 @@ def _phase_for(observed: Observation, problem: Problem) -> str:
         return previous.phase or "Pending"
     if problem.reason == RestoreReason.REQUEST_REJECTED and previous.phase in FINISHED_RESTORE_PHASES:
         return previous.phase
-    is_before_rollback = observed.restore.spec.rollback and problem.reason in _SNAPSHOT_REASONS
-    if problem.reason != RestoreReason.CANNOT_ROLL_BACK and not is_before_rollback:
+    has_run = observed.id in observed.history or previous.phase in FINISHED_RESTORE_PHASES
+    is_rollback_waiting = observed.restore.spec.rollback and has_run and problem.reason in _ROLLBACK_WAITS
+    if problem.reason != RestoreReason.CANNOT_ROLL_BACK and not is_rollback_waiting:
         return _PHASE_BY_REASON.get(problem.reason, "Pending")
     progress = observed.progress
     if progress and progress.cluster_id and progress.reason == ROLLBACK_FAILED:

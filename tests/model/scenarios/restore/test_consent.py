@@ -170,6 +170,54 @@ def test_second_request_for_a_rollback_takes_another_snapshot(world: World) -> N
     assert reason(world) == "Snapshotting"
 
 
+@pytest.mark.parametrize("outage", ["before the request", "before the retry"])
+def test_outage_does_not_waive_the_snapshot_of_a_recreated_restore(world: World, outage: str) -> None:
+    for _ in range(2):
+        world.delete("EtcdRestore", "one")
+        run(world, 3)
+        world.store.create(restore_manifest("one"))
+        run(world)
+    cluster_id = world.cluster_id
+    if outage == "before the retry":
+        snapshot = begin_rollback_with_snapshot(world)["metadata"]["name"]
+        world.set_backup_status(snapshot, phase="Failed", message="The store is read-only.")
+        have_outage(world)
+        assert [item["status"] for item in status(world)["conditions"] if item["type"] == "Degraded"] == ["True"]
+        world.delete("EtcdBackup", snapshot)
+    else:
+        have_outage(world)
+        world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
+        request_rollback(world)
+    run(world, 3)
+    world.kubernetes.nodes.unschedulable.clear()
+    run(world)
+    assert (world.cluster_id, reason(world)) == (cluster_id, "Snapshotting")
+
+
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+def test_restore_stays_completed_if_another_one_overtakes_its_rollback(world: World, is_withdrawn: bool) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world)
+    begin_rollback_with_snapshot(world)
+    world.store.create(restore_manifest("two"))
+    run(world, 2)
+    assert (status(world)["phase"], reason(world)) == ("Completed", "WaitingForOtherRestore")
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": not is_withdrawn}})
+    run(world, 60)
+    assert (status(world)["phase"], reason(world)) == ("Completed", "Completed" if is_withdrawn else "CannotRollBack")
+    assert (len(world.store.all("EtcdBackup")), status(world, "two")["phase"]) == (1, "Completed")
+
+
+def test_rollback_saves_no_plain_text_after_the_private_key_is_deleted(world: World) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world)
+    fields = {"safetySnapshot": True, "decryption": {"identityRef": {"name": "deleted"}}}
+    world.edit("EtcdRestore", "one", {"spec": fields})
+    request_rollback(world)
+    run(world, 5)
+    assert (reason(world), world.store.all("EtcdBackup")) == ("SnapshotFailed", [])
+
+
 def test_rollback_of_data_that_does_not_start_needs_no_snapshot(world: World) -> None:
     restore_without_starting(world)
     world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True, "rollback": True}})

@@ -25,10 +25,6 @@ from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Plan, update_metadata
 
-#: No watch reports a change of the user's Secret.
-IDENTITY_POLL_SECONDS = 10.0
-
-
 #: A plan without steps reports the EtcdCluster's progress. None lets the next rule decide.
 Outcome = Plan | Problem | None
 Rule = Callable[[Observation], Outcome]
@@ -244,7 +240,7 @@ def _check_identity(observed: Observation) -> Outcome:
     problem = identity_problem(
         observed.source.location.stored_name, observed.source.recipients or (), observed.identity
     )
-    return replace(problem, requeue_after=IDENTITY_POLL_SECONDS) if problem and observed.identity else problem
+    return replace(problem, requeue_after=snapshot.IDENTITY_POLL_SECONDS) if problem and observed.identity else problem
 
 
 def _record_source(observed: Observation) -> Outcome:

@@ -13,7 +13,7 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.names import PLANNED_RESTORE, Manifest
+from etcd_operator.core.kube.names import PLANNED_RESTORE
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Plan
 
@@ -21,6 +21,8 @@ from etcd_operator.core.steps import Create, Plan
 CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
 #: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
 SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
+#: No watch reports a change of the user's Secret.
+IDENTITY_POLL_SECONDS = 10.0
 #: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
 _READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
 _SKIP_SNAPSHOT_HINT = "To continue without a safety snapshot, set spec.safetySnapshot to false."
@@ -34,13 +36,13 @@ def ensure_for_restore(observed: Observation) -> Plan | Problem | None:
 
 
 def ensure_for_rollback(observed: Observation) -> Plan | Problem | None:
-    """Back up the writes since the restore. Without this snapshot, a rebuild could also undo the rollback unawares."""
+    """Back up the writes since the restore. The snapshot also tells a later rebuild that a rollback was planned."""
     restore, cluster = observed.restore, observed.cluster
     assert cluster is not None
     if not restore.spec.safety_snapshot or restore.is_for_migration or not _can_roll_back(observed, cluster):
         return None
-    if not (restore.status.completed_at or cluster.status.is_available or observed.snapshot):
-        return None  # The rollback is the remedy for restored data that does not start.
+    if observed.snapshot is None and _has_never_started(cluster):
+        return None
     if not isinstance(observed.source, RestoreSource):
         message = (
             "Cannot take the safety snapshot, because this EtcdRestore was created again and has selected no backup. "
@@ -57,6 +59,20 @@ def _can_roll_back(observed: Observation, cluster: EtcdCluster) -> bool:
     is_expired = observed.expires_at is not None and observed.expires_at <= observed.at
     is_undone = request_key(observed.id, rollback=True) in observed.history
     return observed.id in observed.history and not (is_superseded or is_expired or is_undone)
+
+
+def _has_never_started(cluster: EtcdCluster) -> bool:
+    """Whether the cluster has been down since it switched to the restored data, so that no client has written to it."""
+    status, available = cluster.status, find_condition(cluster.status.conditions, "Available")
+    if status.restore is None or status.restore.phase != "Starting" or available is None or _is_readable(cluster):
+        return False
+    switched_at = status.bootstrap.recorded_at if status.bootstrap else None
+    return switched_at is not None and available.last_transition_time <= switched_at
+
+
+def _is_readable(cluster: EtcdCluster) -> bool:
+    available = find_condition(cluster.status.conditions, "Available")
+    return cluster.status.is_available or (available is not None and available.reason in _READ_ONLY_REASONS)
 
 
 def _ensure_snapshot(observed: Observation) -> Plan | Problem | None:
@@ -93,12 +109,9 @@ def _snapshot_in_progress(name: str, progress: str = "") -> Problem:
 
 def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Plan | Problem | None:
     """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
-    available = find_condition(cluster.status.conditions, "Available")
-    readable = cluster.status.is_available or (available is not None and available.reason in _READ_ONLY_REASONS)
     any_member_responds = any(member.version for member in cluster.status.members)
-    if readable or (any_member_responds and _is_down(observed, cluster)):
-        create = Create(manifest=_build_snapshot(observed), may_exist=True)
-        return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
+    if _is_readable(cluster) or (any_member_responds and _is_down(observed, cluster)):
+        return _create_snapshot(observed)
     if cluster.status.members and all(member.reason == Reason.DATA_MISSING for member in cluster.status.members):
         return None
     name = cluster.metadata.name
@@ -113,12 +126,16 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Plan | Probl
     return Problem(reason=RestoreReason.AVAILABILITY_UNKNOWN, message=message, transient=transient, requeue_after=5.0)
 
 
-def _build_snapshot(observed: Observation) -> Manifest:
+def _create_snapshot(observed: Observation) -> Plan | Problem:
     source = observed.source
     assert isinstance(source, RestoreSource)
     # The Secret with the private keys may have been deleted since the restore.
     earlier = observed.earlier_snapshot.spec.recipients if observed.earlier_snapshot else ()
     recipients = snapshot_recipients(observed.schedule_recipients or earlier, source, observed.identity)
+    if (decryption := observed.restore.spec.decryption) and not recipients:
+        cause = f"Cannot encrypt the safety snapshot, because Secret {decryption.identity_ref.name} has no private key."
+        message = sentences(cause, "Create that Secret again.", _SKIP_SNAPSHOT_HINT)
+        return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=IDENTITY_POLL_SECONDS)
     manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
     if observed.expires_at:
         is_rollback = observed.restore.spec.rollback
@@ -129,7 +146,8 @@ def _build_snapshot(observed: Observation) -> Manifest:
             expires_at=observed.expires_at,
         )
         manifest["metadata"]["annotations"][PLANNED_RESTORE] = str(planned)
-    return manifest
+    create = Create(manifest=manifest, may_exist=True)
+    return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:
