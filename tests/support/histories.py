@@ -102,7 +102,7 @@ class History:
                 latest[event.kv.key] = name
         return entries
 
-    def _fingerprint(self, revision: int) -> int:
+    def fingerprint(self, revision: int) -> int:
         puts = (event.kv.SerializeToString() for event in self.events.get(revision, ()) if not event.type)
         return zlib.crc32(b"".join(puts))
 
@@ -131,8 +131,8 @@ class History:
                 revision=revision,
                 events=rpc.WatchResponse(events=self.events[revision]).SerializeToString(),
                 lease_ids=tuple(leases),
-                fingerprint=self._fingerprint(revision),
-                previous_fingerprint=self._fingerprint(revision - 1),
+                fingerprint=self.fingerprint(revision),
+                previous_fingerprint=self.fingerprint(revision - 1),
             )
             owners = next((listed for listed in self.owner_lists if listed.revision >= revision), OwnerRoles(revision))
             encoder.add(Record(change=change, arrived_ms=arrival_ms(revision), lease_ttls=leases, owners=owners))

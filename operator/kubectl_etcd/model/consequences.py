@@ -72,7 +72,7 @@ def _of_point(cluster: EtcdCluster, point: Point, now: datetime) -> list[str]:
         lines.append(point.note)
     if point.needs_replay:
         lines.append("Users and roles that you manage yourself return to their state in that backup.")
-    lines += _origin_warning(cluster, base.cluster_key, base.cluster_id)
+    lines += _origin_warning(cluster, point.cluster_key, point.cluster_id)
     if base.corrupt or not base.confirmed:
         lines.append(_BACKUP_WARNINGS["Corrupt" if base.corrupt else "WithoutQuorum"])
     return lines

@@ -175,9 +175,9 @@ def preview_point(catalog: Catalog, query: Query, place: Place, cluster: EtcdClu
         raise CommandError(f"Nothing was restored from {store_url(place.store)}. {point.message}")
     base = point.base
     is_named = bool(query.schedule or query.name)
-    if not (is_named or cluster.status.empty or is_related(base.cluster_key, base.cluster_id, cluster)):
+    if not (is_named or cluster.status.empty or is_related(point.cluster_key, point.cluster_id, cluster)):
         raise CommandError(
-            f"Backup {base.name} is from {base.cluster_key}, and unrelated to the data of EtcdCluster "
+            f"Backup {base.name} is from {point.cluster_key}, and unrelated to the data of EtcdCluster "
             f"{cluster.metadata.name}. Check the store's prefix or path. To use that data, run "
             f"`{query.command} --from {base.name} --at {point.revision or timestamp(point.time)}`."
         )

@@ -19,6 +19,9 @@ from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.restore.relay import Relay, application
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.segments import stored_name
+from etcd_operator.core.backup.restore_history import Fork, Origin
+from etcd_operator.core.continuous.segments import HistoryMarker
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 from integration.etcd_processes import issue_test_certificate
 from support.histories import BASE, History
@@ -37,11 +40,11 @@ def certificate(folder: Path, *, of: KeyPair = PEER_CA, trusts: KeyPair = PEER_C
 
 @contextlib.asynccontextmanager
 async def run_relay(
-    store: Folder, tls: str = "", *, address: str = "127.0.0.1", port: int = 0, replayed: str = ""
+    store: Folder, tls: str = "", *, address: str = "127.0.0.1", port: int = 0, revision: int | None = None
 ) -> AsyncIterator[Relay]:
-    """Serve the backup `nightly`, or `replayed` with its segments, and yield a client for it."""
+    """Serve the backup `nightly`, or `BASE` with the segments for `revision`, and yield a client for it."""
     relay = Relay(token="uid", address=address, certificate=tls, host="a-0.lab.test")
-    runner = web.AppRunner(application(store, replayed or "nightly", relay.token, with_segments=bool(replayed)))
+    runner = web.AppRunner(application(store, BASE if revision else "nightly", relay.token, revision=revision))
     await runner.setup()
     try:
         await web.TCPSite(runner, relay.address, port, ssl_context=relay.tls(ssl.Purpose.CLIENT_AUTH)).start()
@@ -112,7 +115,7 @@ async def test_relay_serves_only_the_segments_of_the_timeline(tmp_path: Path) ->
     foreign = await history.save_segment(store, 2, 11, timeline="other.e1")
     await store.put("private/file", b"")
     target = MergeTarget(revision=11)
-    async with run_relay(store, certificate(tmp_path / "tls"), replayed=BASE) as relay:
+    async with run_relay(store, certificate(tmp_path / "tls"), revision=11) as relay:
         result = await fetch(relay, BASE, tmp_path / "relayed.db", target=target)
         assert result == await fetch(store, BASE, tmp_path / "direct.db", target=target)
         assert await relay.folders() == ["auto.segments", "renamed.segments"]
@@ -123,6 +126,26 @@ async def test_relay_serves_only_the_segments_of_the_timeline(tmp_path: Path) ->
         await store.put(second, b"damaged")
         with pytest.raises(AgentError, match=r"is damaged.* point is revision 6"):
             await fetch(relay, BASE, tmp_path / "relayed.db", target=target)
+
+
+async def test_relay_serves_a_replay_across_a_fork(tmp_path: Path) -> None:
+    store, history = Folder(tmp_path / "store"), History()
+    history.write({b"in base": b"1"})
+    base = await history.save_base(store)
+    await history.save_segment(store, 3, history.write({b"in parent": b"2"}))
+    fork = Fork(parent=base.cluster_id, revision=3, child="c2", time=datetime.now(UTC))
+    origin = Origin(parent_revision=3, revision=1000, fingerprint=history.fingerprint(3))
+    for entry in (fork.entry, origin.entry_for("c2")):
+        await store.put(stored_name("auto", HistoryMarker(namespace="ns", cluster="a", entry=entry).name), b"")
+    history.revision = 1000
+    await history.save_segment(store, 1001, history.write({b"in child": b"3"}), timeline="ns.c2")
+    sibling = await history.save_segment(store, 1001, 1001, timeline="ns.c3")
+    async with run_relay(store, revision=1001) as relay:
+        result = await fetch(relay, BASE, tmp_path / "relayed.db", target=MergeTarget(revision=1001))
+        assert (result["cluster_id"], result["revision"], result["keys"]) == ("c2", 1001, 3)
+        assert result["inherited"] == f"{base.cluster_id}/source"
+        with pytest.raises(StoreError, match="denied"):
+            await relay.get(sibling)
 
 
 async def test_missing_backup_is_reported(tmp_path: Path) -> None:

@@ -167,7 +167,7 @@ def test_running_backup_is_left_to_the_operator() -> None:
 
 
 def test_key_is_required_only_for_encrypted_data() -> None:
-    plain = Point(base=latest_point().base, cluster_id="a1", revision=100, time=NOW)
+    plain = Point(base=latest_point().base, revision=100, time=NOW)
     encrypted = replace(plain, base=replace(plain.base, recipients=(RECIPIENT,)))
     place = Place.of_schedule(schedule(encryption={"recipients": [RECIPIENT]}))
     assert choose_point_decryption(place, plain, None) is None

@@ -27,6 +27,11 @@ POLL_SECONDS: Final = 3.0
 async def select_point(query: Query, store: BackupStore) -> dict[str, Any]:
     """Return the result of `Point.to_result`, once the keys for that point are known to work. Raises `AgentError`."""
     point, deleted_at = await _find_point_before_deletion(query, store) or (await _wait_for_point(query, store), None)
+    if query.deletion and point.branch:
+        message = (
+            "Cannot search for the deletion until the restored cluster has a backup. Choose a backup or a revision."
+        )
+        raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)
     identities_for(point.base, os.environ)
     if point.needs_replay:
         revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)

@@ -24,7 +24,6 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import SOURCE_SUFFIX
 from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
 from etcd_operator.core.helper.protocol import ErrorCode
@@ -106,7 +105,7 @@ async def _merge(
     first_pass = _FirstPass(planner, progress)
     for branch in route:
         await first_pass.add_until_fork(timeline, branch)
-        timeline, manifest = await Timeline.of_branch(store, branch), _descend(manifest, branch)
+        timeline, manifest = await Timeline.of_branch(store, branch), branch.adopt(manifest)
     await first_pass.add(timeline, target.revision)
     parts = first_pass.parts
     plan = await asyncio.to_thread(planner.finish)
@@ -127,11 +126,6 @@ async def _merge(
         key_ages=None,
         hash=None,
     )
-
-
-def _descend(manifest: BackupManifest, branch: Branch) -> BackupManifest:
-    """Describe the data as that of the child, so that a cluster that is restored from it continues the child."""
-    return replace(manifest, cluster_id=branch.cluster_id, history=(*manifest.history, branch.parent + SOURCE_SUFFIX))
 
 
 def _describe_base_point(manifest: BackupManifest) -> str:

@@ -96,7 +96,7 @@ class Recorder:
         self._latest_ms = 0
         self._started_ms = self._now_ms()
         self._recording: Recording | None = None
-        self._cluster = KnownCluster(key=f"{task.namespace}/{task.cluster}")
+        self._cluster = KnownCluster(key=f"{task.namespace}/{task.cluster}", history=task.history)
         self._survey = Survey(task.schedule, self._cluster.key)
         self._listing: Listing | None = None
         self._listed_ms = 0

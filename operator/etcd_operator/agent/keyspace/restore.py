@@ -81,6 +81,10 @@ async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> d
     fetched = await fetch(store, name, path, progress, target)
     if fetched["stored_sha256"] != manifest.stored_sha256:
         raise AgentError(ErrorCode.STORE_ERROR, f"Backup {name} changed during the download.")
+    # A replay can end on a later timeline, such as that of a drill.
+    owner = {field: fetched[field] for field in ("namespace", "cluster", "cluster_id")}
+    if refusal := describe_unusable_backup(task, replace(manifest, **owner)):
+        return {"refusal": refusal}
     tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
     try:
         with path.open("rb") as file:

@@ -2,9 +2,9 @@
 
 Most volumes can be mounted on only one node, but members run on several. One pod, the relay, therefore mounts the
 backup volume and serves it read-only over HTTP. It offers the manifest and data of one backup, or one snapshot file.
-For a replay, it also offers the segments of the backup's timeline. It requires a token, and the etcd peer certificate
-if the members use TLS. The client verifies the data, as for any store. An encrypted backup stays encrypted, so the
-server needs no decryption key. Environment variables configure both the server and the client.
+For a replay, it also offers the segments of the timelines that lead to the requested revision. It requires a token, and
+the etcd peer certificate if the members use TLS. The client verifies the data, as for any store. An encrypted backup
+stays encrypted, so the server needs no decryption key. Environment variables configure both the server and the client.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ import json
 import os
 import re
 import ssl
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -23,17 +23,20 @@ from pathlib import Path
 import aiohttp
 from aiohttp import web
 
+from etcd_operator.agent.restore.fetch import requested_revision
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import READ_CHUNK_BYTES, SegmentStore
 from etcd_operator.agent.store.reading import stored_manifest
-from etcd_operator.agent.store.segments import recording_schedules, scan_segments
+from etcd_operator.agent.store.segments import read_recordings, recording_schedules
 from etcd_operator.clients.http import read_body
 from etcd_operator.clients.tls import accept_cas_like_go
 from etcd_operator.core.budget import BudgetError
-from etcd_operator.core.continuous.segments import Segment, schedule_of_folder, segment_folder, timeline_of
+from etcd_operator.core.continuous.branches import find_route
+from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, schedule_of_folder, segment_folder
+from etcd_operator.core.continuous.windows import Base
 from etcd_operator.core.etcd.model import bracket_ipv6
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE, REVISION_VARIABLE
+from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
 
 _MAX_METADATA_BYTES = 1024 * 1024
 _MAX_ERROR_BYTES = 4096
@@ -146,19 +149,21 @@ def open_source(environment: Mapping[str, str]) -> SegmentStore:
     return Relay(**json.loads(config)) if config else open_store(environment)
 
 
-def application(store: SegmentStore, backup: str, token: str, *, with_segments: bool = False) -> web.Application:
+def application(store: SegmentStore, backup: str, token: str, *, revision: int | None = None) -> web.Application:
     """Build the application that serves `GET /OBJECT`.
 
-    With `with_segments`, it also serves the segments of the backup's timeline. `GET /` then lists the folders with
-    segments, and `GET /FOLDER/` lists the segments, with one name on each line.
+    With `revision`, it also serves the segments for a replay to it. `GET /` then lists the folders with segments, and
+    `GET /FOLDER/` lists those segments and the history markers, with one name on each line.
     """
     objects = re.compile(rf"{re.escape(backup)}(\.json|\.\w+\.db\.zst(\.age)?)?")
+    timelines: set[str] = set()
 
     async def open_content(name: str) -> AsyncGenerator[bytes, None] | None:
         if objects.fullmatch(name):
             return store.read(name)
-        manifest = await stored_manifest(store, backup) if with_segments else None
-        return _open_recording(store, timeline_of(manifest.namespace, manifest.cluster_id), name) if manifest else None
+        if revision and not timelines:
+            timelines.update(await _find_timelines(store, backup, revision))
+        return _open_recording(store, timelines, name) if timelines else None
 
     async def serve_object(request: web.Request) -> web.StreamResponse:
         name, authorization = request.match_info["name"], request.headers.get("Authorization", "")
@@ -185,17 +190,29 @@ def application(store: SegmentStore, backup: str, token: str, *, with_segments: 
     return app
 
 
-def _open_recording(store: SegmentStore, timeline: str, name: str) -> AsyncGenerator[bytes, None] | None:
-    """Return a listing or a segment of the timeline, or None if the name is neither."""
+async def _find_timelines(store: SegmentStore, backup: str, revision: int) -> set[str]:
+    """Return the timelines of a replay, or none if the backup does not exist."""
+    if (manifest := await stored_manifest(store, backup)) is None:
+        return set()
+    base, recording = Base.of(manifest), Recording.join((await read_recordings(store)).values())
+    return {base.timeline, *(branch.timeline for branch in find_route(base, revision, recording))}
+
+
+def _open_recording(store: SegmentStore, timelines: Set[str], name: str) -> AsyncGenerator[bytes, None] | None:
+    """Return a listing or a segment of the timelines, or None if the name is neither."""
     if not name:
         return _list_folders(store)
     folder, _, file = name.partition("/")
-    if not (schedule := schedule_of_folder(folder)):
+    if not schedule_of_folder(folder):
         return None
     if not file:
-        return _list_segments(store, schedule, timeline)
+        return _list_files(store, folder, timelines)
+    return store.read(name) if _is_segment_of(timelines, file) else None
+
+
+def _is_segment_of(timelines: Set[str], file: str) -> bool:
     segment = Segment.parse(file)
-    return store.read(name) if segment and segment.span.timeline == timeline else None
+    return segment is not None and segment.span.timeline in timelines
 
 
 async def _list_folders(store: SegmentStore) -> AsyncGenerator[bytes, None]:
@@ -203,15 +220,15 @@ async def _list_folders(store: SegmentStore) -> AsyncGenerator[bytes, None]:
         yield f"{segment_folder(schedule)}\n".encode()
 
 
-async def _list_segments(store: SegmentStore, schedule: str, timeline: str) -> AsyncGenerator[bytes, None]:
-    async for page in scan_segments(store, schedule, timeline):
-        if page:
-            yield "".join(f"{segment.name}\n" for segment in page).encode()
+async def _list_files(store: SegmentStore, folder: str, timelines: Set[str]) -> AsyncGenerator[bytes, None]:
+    async for page in store.scan(folder):
+        if files := [file for file in page if _is_segment_of(timelines, file) or HistoryMarker.parse(file)]:
+            yield "".join(f"{file}\n" for file in files).encode()
 
 
 def main() -> None:
     """Serve until SIGTERM."""
     relay = Relay(**json.loads(os.environ[RELAY_VARIABLE]))
-    has_revision = REVISION_VARIABLE in os.environ
-    app = application(open_store(os.environ), os.environ[NAME_VARIABLE], relay.token, with_segments=has_revision)
+    revision = requested_revision(os.environ)
+    app = application(open_store(os.environ), os.environ[NAME_VARIABLE], relay.token, revision=revision)
     web.run_app(app, host=relay.address, port=relay.port, ssl_context=relay.tls(ssl.Purpose.CLIENT_AUTH))

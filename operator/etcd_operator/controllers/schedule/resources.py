@@ -88,6 +88,7 @@ def recorder_deployment(
     container = store_container(access, image, "recorder", "record")
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     container["readinessProbe"] = {"tcpSocket": {"port": PROGRESS_PORT}, "periodSeconds": 2}
+    container["startupProbe"] = startup_probe(PROGRESS_PORT)
     container["livenessProbe"] = liveness_probe(PROGRESS_PORT)
     pod = helper_pod(
         Purpose.RECORDER,
@@ -122,6 +123,16 @@ def recorder_deployment(
             "template": {"metadata": pod["metadata"], "spec": pod["spec"]},
         },
     }
+
+
+def startup_probe(port: int) -> Manifest:
+    """Build a probe that passes once the store has been listed.
+
+    Until then, a rollout keeps the old pod. During an outage of the store, that may hold the only copy of some writes.
+    """
+    report = f"json.load(socket.create_connection(('127.0.0.1', {port})).makefile())"
+    command = ["python3", "-S", "-c", f"import json, socket, sys; sys.exit({report}['recording'] is None)"]
+    return {"exec": {"command": command}, "periodSeconds": 2, "timeoutSeconds": 10, "failureThreshold": 1800}
 
 
 def liveness_probe(port: int) -> Manifest:

@@ -18,7 +18,7 @@ from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_o
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
 from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import cluster_id_of, from_milliseconds
+from etcd_operator.core.continuous.segments import from_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest, find_windows
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
@@ -61,17 +61,27 @@ class Point:
     """A backup, and how far the recorded writes are replayed onto it.
 
     Attributes:
-        cluster_id: That of its timeline. The base can be one of an ancestor, if the timeline has none.
         revision: The revision to reach. None for a target time, whose revision only its segment shows.
         time: The time up to which the point is known to have all writes.
+        branch: Its timeline, if the base is that of an ancestor.
         note: What the user might not expect about this choice, or "".
     """
 
     base: BackupManifest
-    cluster_id: str
     revision: int | None
     time: datetime
+    branch: Branch | None = None
     note: str = ""
+
+    @property
+    def cluster_id(self) -> str:
+        return (self.branch or self.base).cluster_id
+
+    @property
+    def cluster_key(self) -> str:
+        """The EtcdCluster that had this data, as "NAMESPACE/NAME"."""
+        owner = self.branch or self.base
+        return f"{owner.namespace}/{owner.cluster}"
 
     @property
     def needs_replay(self) -> bool:
@@ -80,7 +90,8 @@ class Point:
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message."""
         replayed_revision = self.revision if self.needs_replay else None
-        return {**self.base.to_result(), "replayed_revision": replayed_revision, "time": timestamp(self.time)}
+        manifest = self.branch.adopt(self.base) if self.branch else self.base
+        return {**manifest.to_result(), "replayed_revision": replayed_revision, "time": timestamp(self.time)}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -108,7 +119,7 @@ class Candidate:
         return cls(
             cluster_id=point.cluster_id,
             time=point.time,
-            cluster=point.base.cluster_key,
+            cluster=point.cluster_key,
             name=point.base.name,
             revision=point.revision or 0,
             keys=point.base.keys,
@@ -231,8 +242,10 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     target, recording = query.target, catalog.recording
     suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
     if not suitable:
-        if target.revision and (point := _point_on_branch(catalog, bases, target.revision)):
-            return point
+        if target.revision and (points := _points_on_branches(catalog, bases, target.revision)):
+            holders = [item for item in find_branches(recording).values() if item.reaches(target.revision, recording)]
+            if query.name or len(holders) == 1:
+                return points.popitem()[1]
         nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
         return _refuse(
             ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest, _describe_last_backup(catalog, query)
@@ -255,7 +268,7 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
             describe_histories(catalog, query, originals),
         )
     if target.time:
-        return Point(base=base, cluster_id=base.cluster_id, revision=None, time=target.time)
+        return Point(base=base, revision=None, time=target.time)
     return _point_at(catalog, base, target.revision or 0)
 
 
@@ -298,20 +311,20 @@ def _point_at(catalog: Catalog, base: BackupManifest, revision: int, branch: Bra
     spans = catalog.recording.of_timeline(timeline)
     ends = (from_milliseconds(span.until_ms) for span in spans if span.last_revision <= revision)
     time = max((parse_timestamp(base.started_at), *ends))
-    return Point(base=base, cluster_id=cluster_id_of(timeline), revision=revision, time=time)
+    return Point(base=base, revision=revision, time=time, branch=branch)
 
 
-def _point_on_branch(catalog: Catalog, bases: Iterable[BackupManifest], revision: int) -> Point | None:
-    """Return the point with a revision of a descendant of the bases, if a replay from one of them reaches it."""
+def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revision: int) -> dict[str, Point]:
+    """Return, by cluster ID, the points of descendants that a replay from one of the bases reaches at the revision."""
     routes = ((base, route) for base in bases if (route := find_route(Base.of(base), revision, catalog.recording)))
 
-    def suitability(item: tuple[BackupManifest, list[Branch]]) -> tuple[object, ...]:
+    def suitability(item: tuple[BackupManifest, list[Branch]]) -> tuple[bool, int, tuple[bool, str]]:
         base, route = item
         is_before_fork = base.latest_revision <= route[0].origin.parent_revision
         return is_before_fork, -len(route), _suitability_as_base(base)
 
-    best = max(routes, key=suitability, default=None)
-    return _point_at(catalog, best[0], revision, best[1][-1]) if best else None
+    best = {route[-1]: base for base, route in sorted(routes, key=suitability)}
+    return {branch.cluster_id: _point_at(catalog, base, revision, branch) for branch, base in best.items()}
 
 
 # --- The latest point
@@ -459,8 +472,8 @@ def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | No
     if branch is None:
         return None
     revision = ancestor.limit(catalog.recording.reach(branch.timeline, branch.origin.revision))
-    point = _point_on_branch(catalog, catalog.bases, revision)
-    return point if point and point.cluster_id == branch.cluster_id else None
+    bases = catalog.bases if revision > branch.origin.revision else ()
+    return _points_on_branches(catalog, bases, revision).get(branch.cluster_id)
 
 
 def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:

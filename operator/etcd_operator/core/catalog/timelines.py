@@ -7,6 +7,7 @@ timeline that its data comes from. A timeline has *ended* if one of these is tru
 - A child started, and the timeline has stored nothing since. Otherwise both lived on, as after a restore drill.
 - The user accepted other data of its EtcdCluster, and the timeline has stored nothing since. A choice that is applied
   again, as from Git after the next disaster, keeps the time of its first use.
+- It has stored nothing, and its EtcdCluster has forked again. That fork names the parent, which had the same data.
 
 A timeline that has not ended is a *head*. "The latest" has a meaning only if there is one head. Revisions of different
 timelines are never compared, because the revision bump of a restore follows the clock.
@@ -15,6 +16,7 @@ timelines are never compared, because the revision bump of a restore follows the
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import lru_cache
 from itertools import groupby, takewhile
 from typing import Self
 
@@ -115,7 +117,7 @@ class Timelines:
             histories[known.key] = histories[known.key].union(known.history)
         timelines = {timeline.name: timeline for timeline in _stored_timelines(catalog)}
         for cluster, history in histories.items():
-            for fork in forks(history):
+            for fork in _forks(history):
                 name = timeline_of(cluster.partition("/")[0], fork.child)
                 unstored = Timeline(name=name, cluster=cluster, last_time=fork.time, is_stored=False, has_data=False)
                 timelines[name] = replace(timelines.get(name, unstored), cluster=cluster)
@@ -180,28 +182,36 @@ class Timelines:
         times = []
         # A child with another name succeeds its parent only in its own eyes. To others, it may be a mere copy.
         if is_own or cluster == self.known.key:
-            times += [fork.time for fork in forks(history) if fork.parent == timeline.cluster_id]
+            times += [fork.time for fork in _forks(history) if fork.parent == timeline.cluster_id]
         if is_own:
             times += [choice.time for choice in _choices(history) if choice.cluster_id != timeline.cluster_id]
+        if is_own and not timeline.is_stored:
+            own_times = [fork.time for fork in _forks(history) if fork.child == timeline.cluster_id]
+            times += [fork.time for fork in _forks(history) if own_times and fork.time > own_times[0]]
         return any(timeline.last_time <= time for time in times)
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
         ancestors = [ancestor.timeline for ancestor in self.ancestry(timeline)[1:]]
         stored = [ancestor for ancestor in ancestors if ancestor.is_stored]
         parents = stored or [ancestor for ancestor in ancestors if ancestor.has_safety_snapshot]
-        return bool(parents) and self.has_ended(parents[0])
+        return bool(parents) and self.has_ended(parents[0]) and self._is_ended_by(timeline.cluster, parents[0])
 
     def _fork_of(self, timeline: Timeline) -> Fork | None:
-        history = self.histories.get(timeline.cluster, ())
-        return next((fork for fork in forks(history) if fork.child == timeline.cluster_id), None)
+        history = self.histories.get(timeline.cluster, frozenset())
+        return next((fork for fork in _forks(history) if fork.child == timeline.cluster_id), None)
 
     def _find(self, cluster_id: str) -> Timeline | None:
         return next((timeline for timeline in self.all if timeline.cluster_id == cluster_id), None)
 
 
+@lru_cache(maxsize=16)  # Each timeline asks several times.
+def _forks(history: frozenset[str]) -> tuple[Fork, ...]:
+    return tuple(forks(history))
+
+
 def _choices(history: frozenset[str]) -> list[Acceptance]:
     """Return the acceptances. Those of restores of the same point all have the time of the first."""
-    fork_of = {fork.child: fork for fork in forks(history)}
+    fork_of = {fork.child: fork for fork in _forks(history)}
     first_times: dict[tuple[str, int | None], datetime] = {}
     choices = []
     for choice in sorted(acceptances(history), key=lambda choice: choice.time):

@@ -5,24 +5,40 @@ the parent, stop at that revision, repeat the revision bump, and continue with t
 the child's revisions above those of its ancestors, so a base and a revision still identify the point.
 """
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 
-from etcd_operator.core.backup.restore_history import Origin, forks, origins
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import SOURCE_SUFFIX, Origin, forks, origins
 from etcd_operator.core.continuous.segments import Recording, cluster_id_of, timeline_of
 from etcd_operator.core.continuous.windows import Base
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Branch:
-    """A timeline whose origin the store knows. `parent` is an etcd cluster ID."""
+    """A timeline whose origin the store knows.
 
-    timeline: str
+    Attributes:
+        namespace, cluster: Those of its EtcdCluster, which can differ from the parent's.
+        parent: An etcd cluster ID.
+    """
+
+    namespace: str
+    cluster: str
+    cluster_id: str
     parent: str
     origin: Origin
 
     @property
-    def cluster_id(self) -> str:
-        return cluster_id_of(self.timeline)
+    def timeline(self) -> str:
+        return timeline_of(self.namespace, self.cluster_id)
+
+    def adopt(self, manifest: BackupManifest) -> BackupManifest:
+        """Describe an ancestor's backup as data of this timeline. A cluster that is restored from it continues this."""
+        history = (*manifest.history, self.parent + SOURCE_SUFFIX)
+        return replace(
+            manifest, namespace=self.namespace, cluster=self.cluster, cluster_id=self.cluster_id, history=history
+        )
 
     def reaches(self, revision: int, recording: Recording) -> bool:
         return self.origin.revision <= revision <= recording.reach(self.timeline, self.origin.revision)
@@ -33,7 +49,11 @@ def find_branches(recording: Recording) -> dict[str, Branch]:
     origin_of = origins(marker.entry for marker in recording.history)
     return {
         fork.child: Branch(
-            timeline=timeline_of(marker.namespace, fork.child), parent=fork.parent, origin=origin_of[fork.child]
+            namespace=marker.namespace,
+            cluster=marker.cluster,
+            cluster_id=fork.child,
+            parent=fork.parent,
+            origin=origin_of[fork.child],
         )
         for marker in recording.history
         for fork in forks([marker.entry])
@@ -44,14 +64,18 @@ def find_branches(recording: Recording) -> dict[str, Branch]:
 def find_route(base: Base, revision: int, recording: Recording) -> list[Branch]:
     """Return the branches through which a replay from the base reaches a write of a descendant, oldest first.
 
-    The result is empty if there is no such route, or if the revision is not that of exactly one timeline.
+    The result is empty unless exactly one descendant can be reached at that revision.
     """
-    branches = find_branches(recording)
-    route = [
-        item for item in branches.values() if item.origin.revision < revision and item.reaches(revision, recording)
-    ]
-    if len(route) != 1 or revision <= max(base.latest_revision, recording.last_revision(base.timeline)):
+    if revision <= max(base.latest_revision, recording.last_revision(base.timeline)):
         return []
+    branches = find_branches(recording)
+    ends = (item for item in branches.values() if item.origin.revision < revision and item.reaches(revision, recording))
+    routes = [route for end in ends if (route := _trace_back(end, base, branches, recording))]
+    return routes[0] if len(routes) == 1 else []
+
+
+def _trace_back(end: Branch, base: Base, branches: Mapping[str, Branch], recording: Recording) -> list[Branch]:
+    route = [end]
     while route[0].parent != cluster_id_of(base.timeline):  # The revisions decrease, so even forged markers end this.
         parent = branches.get(route[0].parent)
         if parent is None or not parent.reaches(route[0].origin.parent_revision, recording):

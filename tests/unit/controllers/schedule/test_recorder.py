@@ -18,7 +18,7 @@ from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, 
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.runs import find_due_run
 from etcd_operator.controllers.schedule.plan.store_check import checked_store
-from etcd_operator.controllers.schedule.resources import liveness_probe
+from etcd_operator.controllers.schedule.resources import liveness_probe, startup_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
 from etcd_operator.controllers.schedule.state.recording import current_span, restore_windows
 from etcd_operator.core.backup.key_ages import KeyAges
@@ -113,8 +113,8 @@ def test_restored_data_gets_its_base_as_soon_as_clients_can_write(
     assert bool(plan_run(observed, validated_timetable(observed.schedule)).steps) == is_due
 
 
-async def passes_liveness_probe(port: int) -> bool:
-    _, *arguments = liveness_probe(port)["exec"]["command"]
+async def passes(probe: dict[str, Any]) -> bool:
+    _, *arguments = probe["exec"]["command"]
     try:
         process = await asyncio.to_thread(subprocess.run, [sys.executable, *arguments], timeout=1, check=False)
     except subprocess.TimeoutExpired:
@@ -125,9 +125,18 @@ async def passes_liveness_probe(port: int) -> bool:
 async def test_liveness_probe_fails_if_only_the_kernel_accepts_the_connection() -> None:
     async with await serve_reports(RecorderReport, 0) as server:
         port = next(item.getsockname()[1] for item in server.sockets if item.family == socket.AF_INET)
-        assert await passes_liveness_probe(port)
+        assert await passes(liveness_probe(port))
     with socket.create_server(("127.0.0.1", 0)) as frozen:
-        assert not await passes_liveness_probe(frozen.getsockname()[1])
+        assert not await passes(liveness_probe(frozen.getsockname()[1]))
+
+
+@pytest.mark.parametrize("recording", [None, Recording()])
+async def test_new_recorder_replaces_the_old_one_only_after_it_has_reached_the_store(
+    recording: Recording | None,
+) -> None:
+    async with await serve_reports(lambda: RecorderReport(recording=recording), 0) as server:
+        port = next(item.getsockname()[1] for item in server.sockets if item.family == socket.AF_INET)
+        assert await passes(startup_probe(port)) == (recording is not None)
 
 
 def patched(observed: Observation, **patch: Any) -> Observation:

@@ -376,6 +376,37 @@ def test_markers_of_another_cluster_do_not_end_the_history() -> None:
         assert point(catalog(*PRODUCTION, *copy), query(schedule=schedule)) == (name_at(60), 300)
 
 
+@pytest.mark.parametrize("revision", [300, None], ids=["rebuild", "recovery"])
+def test_fork_that_was_lost_before_any_write_is_no_second_history(revision: int | None) -> None:
+    lost = markers(forked("a1", revision, "b1", 95) + started("b1", 300, 8000))
+    rebuilt = backup("b2", 110, 9000, history=forked("a1", 300, "b2", 105))
+    assert point(catalog(*PRODUCTION, *lost, rebuilt)) == (name_at(110), 9000)
+
+
+def test_old_markers_of_a_copy_are_no_history_after_the_original_is_restored() -> None:
+    copy = markers(forked("a1", 100, "d1", 30) + started("d1", 100, 5000), cluster="copy")
+    restored = backup("c1", 110, 9000, history=forked("a1", 300, "c1", 105, replaced="a1"))
+    assert point(catalog(*PRODUCTION, *copy, restored)) == (name_at(110), 9000)
+
+
+def test_writes_of_a_copy_are_not_presented_as_those_of_the_original() -> None:
+    copy = markers(forked("a1", 100, "d1", 30) + started("d1", 100, 5000), cluster="copy")
+    stored = catalog(*PRODUCTION, *copy, segments("d1", 5001, 5005, 31, 95))
+    assert "Cluster ID d1 of ns/copy" in refusal(stored).message
+    result = select(stored, query(target=Target(revision=5005)), NOW)
+    assert isinstance(result, Point)
+    assert (result.to_result()["cluster"], result.to_result()["cluster_id"]) == ("copy", "d1")
+
+
+def test_unrelated_cluster_with_the_same_revisions_does_not_hide_a_route() -> None:
+    other = markers(forked("f1", 7, "f2", 99) + started("f2", 7, 9000), cluster="other")
+    others: Any = (backup("f1", 5, 7, cluster="other"), *other, segments("f2", 9001, 9009, 100, 101))
+    stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES, *others)
+    assert point(stored, query(name=name_at(60), target=Target(revision=9005))) == (name_at(60), 9005)
+    assert refusal(stored, query(target=Target(revision=9005))).code == ErrorCode.TARGET_NOT_RESTORABLE
+    assert candidates(stored) == [(name_at(60), 9005), (name_at(5), 9009)]
+
+
 # --- A restore that no backup has followed
 
 

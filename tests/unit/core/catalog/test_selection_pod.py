@@ -34,7 +34,7 @@ def restore(source: dict[str, Any]) -> EtcdRestore:
 def found(revision: int = 100, cluster_id: str = "a1", **fields: Any) -> dict[str, Any]:
     base = backup(cluster_id, 0, 100, **fields).manifest
     assert base is not None
-    return agent_result(Point(base=base, cluster_id=base.cluster_id, revision=revision, time=at(5)).to_result())
+    return agent_result(Point(base=base, revision=revision, time=at(5)).to_result())
 
 
 def ended(report: dict[str, Any], **metadata: str) -> StoreRun:
