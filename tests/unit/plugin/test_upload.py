@@ -19,7 +19,7 @@ ENDLESS = itertools.repeat(bytes(1 << 16))
 
 
 @pytest.mark.parametrize(
-    ("quota", "safety_snapshot", "size"), [("8Gi", False, "1Gi"), ("8Gi", True, "12Gi"), ("100Mi", True, "2Gi")]
+    ("quota", "safety_snapshot", "size"), [("8Gi", False, "1Gi"), ("8Gi", True, "11Gi"), ("100Mi", True, "2Gi")]
 )
 def test_claim_has_room_for_the_largest_possible_safety_snapshot(quota: str, safety_snapshot: bool, size: str) -> None:
     claim = upload_claim(cluster({"options": {"quotaBackendBytes": quota}}), UPLOAD, safety_snapshot=safety_snapshot)
