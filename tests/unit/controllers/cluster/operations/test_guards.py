@@ -2,7 +2,10 @@
 
 from dataclasses import replace
 
+import pytest
+
 from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.controllers.cluster.operations.bootstrap.rules import (
     record_bootstrap,
     remove_abandoned_members,
@@ -168,6 +171,16 @@ def test_bootstrap_is_not_restarted_as_stuck(change: Change) -> None:
 def test_stateful_set_is_not_deleted_as_abandoned(change: Change) -> None:
     base = BOOTSTRAPPING + given.applied(bootstrap_id="second")
     assert_prevents(change, remove_abandoned_members, base)
+
+
+@pytest.mark.parametrize(("members", "is_deleted"), [(3, False), (5, True)], ids=["same spec", "changed spec"])
+def test_claim_that_is_being_provisioned_survives_a_restart_of_the_bootstrap(members: int, is_deleted: bool) -> None:
+    """A new claim could take the zone of one that is already bound, whose pod then violates its spread constraint."""
+    pending = given.patch("claims", "data-a-1", spec={"volumeName": None}, status={"phase": "Pending"})
+    restarted = given.applied(bootstrap_id="second", spec=EtcdClusterSpec(members=members))
+    plan = remove_abandoned_members(state_with(BOOTSTRAPPING + pending + restarted))
+    assert plan is not None
+    assert [step.name for step in plan.steps if isinstance(step, Delete)] == ["a", *["data-a-1"] * is_deleted]
 
 
 @cases(

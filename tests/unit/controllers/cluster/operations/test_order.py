@@ -287,10 +287,9 @@ def test_unusable_directory_restarts_only_unrecorded_bootstrap() -> None:
 
 def test_abandoned_bootstrap_is_cleaned_up_without_another_restart() -> None:
     observed = with_record(stuck(300), "config_maps", "a-config", bootstrapId="second")
-    observed = with_object(observed, "claims", claim(BOOTSTRAPPING_CLUSTER, "a-1", phase="Pending"))
     plan = plan_for(observed)
     assert plan.rule == "remove_abandoned_members"
-    assert deleted_objects(plan) == ["StatefulSet a", "PersistentVolumeClaim data-a-1"]
+    assert deleted_objects(plan) == ["StatefulSet a"]
     first = plan.steps[0]
     assert isinstance(first, Delete)
     assert first.propagation == "Foreground"

@@ -98,7 +98,7 @@ def restart_stuck_bootstrap(state: ClusterState) -> Plan | None:
 
 
 def remove_abandoned_members(state: ClusterState) -> Plan | None:
-    """Delete the StatefulSet, the pods and the unbound claims of an abandoned bootstrap."""
+    """Delete the StatefulSet and the pods of an abandoned bootstrap, and the unbound claims of an earlier spec."""
     observed, applied = state.observed, state.applied
     live = observed.stateful_set
     if applied.bootstrapped:
@@ -111,10 +111,12 @@ def remove_abandoned_members(state: ClusterState) -> Plan | None:
     steps: list[Step] = [
         Delete.of(live, "The cluster never started and is being created again.", propagation="Foreground")
     ]
-    steps += [
-        Delete.of(claim, "The cluster never started and is being created again. This claim has no volume.")
-        for claim in _claims_without_volume(state)
-    ]
+    # Otherwise, the claims keep the nodes that the scheduler chose. A new one could take the zone of a bound one.
+    if applied_spec_json(record.spec) != applied_spec_json(applied.spec):
+        steps += [
+            Delete.of(claim, "The cluster never started and is being created again. This claim has no volume.")
+            for claim in _claims_without_volume(state)
+        ]
     return Plan(steps=tuple(steps))
 
 
