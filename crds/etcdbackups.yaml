@@ -766,6 +766,10 @@ spec:
                               needsReplay:
                                 description: Whether the point includes writes that were recorded after the backup.
                                 type: boolean
+                              inherited:
+                                description: Whether the history has stored nothing, so that the point is the one
+                                  that it started with.
+                                type: boolean
                         omittedHistories:
                           description: Number of earlier histories that are not listed.
                           type: integer
@@ -809,6 +813,10 @@ spec:
                                 type: integer
                               needsReplay:
                                 description: Whether the point includes writes that were recorded after the backup.
+                                type: boolean
+                              inherited:
+                                description: Whether the history has stored nothing, so that the point is the one
+                                  that it started with.
                                 type: boolean
                 conditions:
                   description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot

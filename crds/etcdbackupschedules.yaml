@@ -873,6 +873,10 @@ spec:
                               needsReplay:
                                 description: Whether the point includes writes that were recorded after the backup.
                                 type: boolean
+                              inherited:
+                                description: Whether the history has stored nothing, so that the point is the one
+                                  that it started with.
+                                type: boolean
                         omittedHistories:
                           description: Number of earlier histories that are not listed.
                           type: integer
@@ -916,6 +920,10 @@ spec:
                                 type: integer
                               needsReplay:
                                 description: Whether the point includes writes that were recorded after the backup.
+                                type: boolean
+                              inherited:
+                                description: Whether the history has stored nothing, so that the point is the one
+                                  that it started with.
                                 type: boolean
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.

@@ -1414,6 +1414,10 @@ spec:
                               description: etcd's cluster ID in hexadecimal.
                               maxLength: 512
                               type: string
+                            inherited:
+                              description: Whether the history has stored nothing, so that the point is the one
+                                that it started with.
+                              type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
@@ -1456,6 +1460,10 @@ spec:
                               description: etcd's cluster ID in hexadecimal.
                               maxLength: 512
                               type: string
+                            inherited:
+                              description: Whether the history has stored nothing, so that the point is the one
+                                that it started with.
+                              type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
@@ -2387,6 +2395,10 @@ spec:
                               description: etcd's cluster ID in hexadecimal.
                               maxLength: 512
                               type: string
+                            inherited:
+                              description: Whether the history has stored nothing, so that the point is the one
+                                that it started with.
+                              type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
@@ -2429,6 +2441,10 @@ spec:
                               description: etcd's cluster ID in hexadecimal.
                               maxLength: 512
                               type: string
+                            inherited:
+                              description: Whether the history has stored nothing, so that the point is the one
+                                that it started with.
+                              type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer

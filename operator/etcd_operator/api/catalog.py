@@ -25,6 +25,8 @@ class StoredPoint(ApiModel):
     """Number of keys in the backup."""
     needs_replay: bool | None = None
     """Whether the point includes writes that were recorded after the backup."""
+    inherited: bool | None = None
+    """Whether the history has stored nothing, so that the point is the one that it started with."""
 
 
 _Points = Annotated[tuple[StoredPoint, ...], Truncated(8), Field(json_schema_extra=ATOMIC)]

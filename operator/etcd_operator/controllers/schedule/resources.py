@@ -87,7 +87,6 @@ def recorder_deployment(
     access = replace(access, env=(*access.env, {"name": TASK_VARIABLE, "value": json.dumps(asdict(task))}))
     container = store_container(access, image, "recorder", "record")
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
-    container["readinessProbe"] = {"tcpSocket": {"port": PROGRESS_PORT}, "periodSeconds": 2}
     container["startupProbe"] = startup_probe(PROGRESS_PORT)
     container["livenessProbe"] = liveness_probe(PROGRESS_PORT)
     pod = helper_pod(
@@ -125,14 +124,23 @@ def recorder_deployment(
     }
 
 
-def startup_probe(port: int) -> Manifest:
-    """Build a probe that passes once the store has been listed.
+def startup_probe(port: int, wait_seconds: int = 30) -> Manifest:
+    """Build a probe that passes once the store has been listed. It waits, because each failure is a Warning event.
 
     Until then, a rollout keeps the old pod. During an outage of the store, that may hold the only copy of some writes.
     """
-    report = f"json.load(socket.create_connection(('127.0.0.1', {port})).makefile())"
-    command = ["python3", "-S", "-c", f"import json, socket, sys; sys.exit({report}['recording'] is None)"]
-    return {"exec": {"command": command}, "periodSeconds": 2, "timeoutSeconds": 10, "failureThreshold": 1800}
+    program = f"""
+import contextlib, json, socket, sys, time
+deadline = time.monotonic() + {wait_seconds}
+while time.monotonic() < deadline:
+    with contextlib.suppress(OSError):
+        if json.load(socket.create_connection(("127.0.0.1", {port})).makefile())["recording"] is not None:
+            sys.exit()
+    time.sleep(0.2)
+sys.exit("The recorder has not listed the store yet.")
+"""
+    timing = {"periodSeconds": 1, "timeoutSeconds": wait_seconds + 10, "failureThreshold": 120}
+    return {"exec": {"command": ["python3", "-S", "-c", program]}, **timing}
 
 
 def liveness_probe(port: int) -> Manifest:

@@ -25,7 +25,11 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
     timelines = Timelines.of(catalog, cluster)
     heads = list(filter(timelines.has_data, timelines.heads()))
     histories = [
-        _row(replace(last_candidate(catalog, timelines, head), cluster_id=head.cluster_id), head.last_time)
+        _row(
+            replace(last_candidate(catalog, timelines, head), cluster_id=head.cluster_id),
+            head.last_time,
+            is_stored=head.is_stored,
+        )
         for head in heads[-MAX_HISTORIES:]
     ]
     held = [_row(candidate, candidate.time) for candidate in find_held_backups(catalog, cluster)[-MAX_HELD:]]
@@ -39,6 +43,7 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
             histories = histories[1:]
 
 
-def _row(candidate: Candidate, last_time: datetime) -> list[Any]:
+def _row(candidate: Candidate, last_time: datetime, *, is_stored: bool = True) -> list[Any]:
     times = int(last_time.timestamp()), int(candidate.time.timestamp())
-    return [candidate.cluster_id, *times, candidate.name, candidate.revision, candidate.keys, candidate.needs_replay]
+    point = candidate.name, candidate.revision, candidate.keys, candidate.needs_replay
+    return [candidate.cluster_id, *times, *point, is_stored]

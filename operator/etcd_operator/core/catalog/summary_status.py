@@ -18,7 +18,7 @@ _ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
 _Name = Annotated[str, Field(pattern="^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Seconds = Annotated[int, Field(ge=0, lt=10**11)]
 _Number = Annotated[int, Field(ge=0, lt=2**63)]
-_Row = tuple[_ClusterId, _Seconds, _Seconds, _Name, _Number, _Number, bool]
+_Row = tuple[_ClusterId, _Seconds, _Seconds, _Name, _Number, _Number, bool, bool]
 
 
 class _Summary(BaseModel):
@@ -44,7 +44,7 @@ def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
 
 
 def _parse_row(row: _Row) -> StoredPoint:
-    cluster_id, last_seconds, seconds, name, revision, keys, needs_replay = row
+    cluster_id, last_seconds, seconds, name, revision, keys, needs_replay, is_stored = row
     return StoredPoint(
         cluster_id=cluster_id,
         last_time=datetime.fromtimestamp(last_seconds, UTC),
@@ -53,6 +53,7 @@ def _parse_row(row: _Row) -> StoredPoint:
         revision=revision,
         keys=keys,
         needs_replay=needs_replay or None,
+        inherited=not is_stored or None,
     )
 
 
@@ -74,7 +75,8 @@ def other_histories(summary: CatalogSummary, cluster: KnownCluster) -> tuple[Sto
 
     def has_ended(head: StoredPoint) -> bool:
         name = timeline_of(namespace, head.cluster_id)
-        return timelines.has_ended(Timeline(name=name, cluster=cluster.key, last_time=head.last_time))
+        timeline = Timeline(name=name, cluster=cluster.key, last_time=head.last_time, is_stored=not head.inherited)
+        return timelines.has_ended(timeline)
 
     heads = summary.histories or ()
     return tuple(head for head in heads if head.cluster_id != cluster.cluster_id and not has_ended(head))

@@ -186,8 +186,7 @@ class Timelines:
         if is_own:
             times += [choice.time for choice in _choices(history) if choice.cluster_id != timeline.cluster_id]
         if is_own and not timeline.is_stored:
-            own_times = [fork.time for fork in _forks(history) if fork.child == timeline.cluster_id]
-            times += [fork.time for fork in _forks(history) if own_times and fork.time > own_times[0]]
+            times += [fork.time for fork in _forks(history) if fork.time > timeline.last_time]
         return any(timeline.last_time <= time for time in times)
 
     def _has_taken_over(self, timeline: Timeline) -> bool:

@@ -136,7 +136,7 @@ async def test_new_recorder_replaces_the_old_one_only_after_it_has_reached_the_s
 ) -> None:
     async with await serve_reports(lambda: RecorderReport(recording=recording), 0) as server:
         port = next(item.getsockname()[1] for item in server.sockets if item.family == socket.AF_INET)
-        assert await passes(startup_probe(port)) == (recording is not None)
+        assert await passes(startup_probe(port, wait_seconds=1)) == (recording is not None)
 
 
 def patched(observed: Observation, **patch: Any) -> Observation:

@@ -19,7 +19,7 @@ from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories, parse_summary
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.helper.protocol import Succeeded, data_name, parse_result
-from support.catalogs import START, accepted, backup, catalog, find_other_histories, forked, name_at, segments
+from support.catalogs import START, accepted, backup, catalog, find_other_histories, forked, markers, name_at, segments
 from support.stored_backups import save_backup
 
 NAME_ONLY = KnownCluster(key="ns/a")
@@ -54,6 +54,15 @@ def test_old_summary_gives_the_same_histories_as_the_catalog(
     heads = find_other_histories(query.part_of(FORKED), known)
     assert [head.cluster_id for head in others] == [head.cluster_id for head in heads] == expected
     assert describe_candidates(map(candidate_of, others), query) == describe_histories(FORKED, query, heads)
+
+
+def test_rebuild_ends_a_reported_fork_that_has_stored_nothing() -> None:
+    stored = catalog(backup("e1", 0, 100), *markers(forked("e1", 100, "b1", 10)))
+    summary = parse_summary(summarize(stored, "s", NAME_ONLY), START)
+    assert summary is not None
+    rebuilt = replace(NAME_ONLY, cluster_id="b2", history=forked("e1", 100, "b2", 20))
+    assert other_histories(summary, rebuilt) == ()
+    assert [head.cluster_id for head in other_histories(summary, replace(rebuilt, history=()))] == ["b1"]
 
 
 def test_choice_that_is_applied_again_does_not_hide_what_was_written_since_its_first_use() -> None:
@@ -95,18 +104,18 @@ def test_summary_has_the_backups_that_select_holds(history: tuple[str, ...], nam
 @pytest.mark.parametrize(
     "row",
     [
-        ["e1; rm", 1, 1, "b", 1, 1, False],
-        ["e1", 1, 1, "b` and `rm", 1, 1, False],
-        ["e1", 1, 1, "b\n", 1, 1, False],
-        ["e1", 10**20, 1, "b", 1, 1, False],
-        ["e1", 1, 1, "b", 2**63, 1, False],
+        ["e1; rm", 1, 1, "b", 1, 1, False, True],
+        ["e1", 1, 1, "b` and `rm", 1, 1, False, True],
+        ["e1", 1, 1, "b\n", 1, 1, False, True],
+        ["e1", 10**20, 1, "b", 1, 1, False, True],
+        ["e1", 1, 1, "b", 2**63, 1, False, True],
         ["e1"],
         None,
     ],
     ids=repr,
 )
 def test_invalid_summary_is_ignored(row: Any) -> None:
-    assert parse_summary({"histories": [["e1", 1, 1, "b", 1, 1, False]], "held": [], "omitted": 0}, START)
+    assert parse_summary({"histories": [["e1", 1, 1, "b", 1, 1, False, True]], "held": [], "omitted": 0}, START)
     assert parse_summary({"histories": [row], "held": [], "omitted": 0}, START) is None
 
 
