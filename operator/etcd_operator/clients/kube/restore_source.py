@@ -13,6 +13,7 @@ from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.source import Source
+from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
@@ -125,6 +126,16 @@ async def read_identity(kube: Kube, namespace: str, decryption: Decryption | Non
     name = decryption.identity_ref.name
     secret = await kube.get(SECRETS, namespace, name) or {}
     return IdentitySecret.of(name, parse_identities(map(b64decode, (secret.get("data") or {}).values())))
+
+
+async def find_schedule_stores(kube: Kube, namespace: str, cluster: str) -> list[Store]:
+    """Return the stores of the cluster's EtcdBackupSchedules."""
+
+    def store_of(manifest: Manifest) -> Store | None:
+        spec = EtcdBackupSchedule.model_validate(manifest).spec
+        return spec.store if spec.cluster_ref.name == cluster else None
+
+    return list(await kube.scan(ETCDBACKUPSCHEDULES, namespace, store_of))
 
 
 async def find_schedule_recipients(kube: Kube, namespace: str, cluster: str) -> tuple[str, ...]:

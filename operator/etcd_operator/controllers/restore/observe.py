@@ -11,6 +11,7 @@ from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCD
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
     find_schedule_recipients,
+    find_schedule_stores,
     find_selection_pod,
     read_identity,
     resolve_restore_source,
@@ -71,7 +72,8 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
     snapshot = await _read_backup(kube, namespace, observed.snapshot_name)
     if snapshot is None and restore.spec.safety_snapshot:
         recipients = await find_schedule_recipients(kube, namespace, observed.cluster_name)
-        observed = replace(observed, schedule_recipients=recipients)
+        stores = await find_schedule_stores(kube, namespace, observed.cluster_name) if restore.spec.rollback else ()
+        observed = replace(observed, schedule_recipients=recipients, schedule_stores=tuple(stores))
     return replace(observed, snapshot=snapshot, blocking_restore=await _find_blocking_restore(kube, observed))
 
 

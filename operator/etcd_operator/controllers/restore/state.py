@@ -12,6 +12,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
+from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, lifetime_of
@@ -55,6 +56,8 @@ class Observation:
     identity: IdentitySecret | None = None
     #: The public keys that an EtcdBackupSchedule of the cluster encrypts for. Read until the safety snapshot exists.
     schedule_recipients: tuple[str, ...] = ()
+    #: The stores of the cluster's schedules. Read only for the safety snapshot of a rollback.
+    schedule_stores: tuple[Store, ...] = ()
 
     @property
     def id(self) -> str:

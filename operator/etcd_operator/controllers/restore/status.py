@@ -32,6 +32,7 @@ _ROLLBACK_WAITS = (
     RestoreReason.SNAPSHOT_FAILED,
     RestoreReason.AVAILABILITY_UNKNOWN,
     RestoreReason.WAITING_FOR_OTHER_RESTORE,
+    RestoreReason.REQUEST_REJECTED,
 )
 #: The value of `status.rollback`, by the reason of the problem.
 _ROLLBACK_BY_REASON: dict[str, str] = {

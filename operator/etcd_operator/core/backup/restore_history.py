@@ -28,6 +28,7 @@ REPLACED_SUFFIX = "/replaced"
 SOURCE_SUFFIX = "/source"
 ACCEPTED_SUFFIX = "/accepted"
 ORIGIN_SUFFIX = "/origin"
+UNKNOWN_PARENT_PREFIX = "unknown-"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
 #: Each backup passes on this many acceptances from the annotations of earlier ones.
@@ -40,7 +41,7 @@ _ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replac
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
 _REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
 _GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
-_CLUSTER_ID = re.compile(r"[0-9a-f]{1,16}|unknown-[0-9a-z]{1,16}")
+_CLUSTER_ID = re.compile(rf"[0-9a-f]{{1,16}}|{UNKNOWN_PARENT_PREFIX}[0-9a-z]{{1,16}}")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 _ORIGIN = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,19}})\.(\d{{1,10}}){ORIGIN_SUFFIX}", re.ASCII)
@@ -59,6 +60,10 @@ class Fork:
     revision: int | None
     child: str
     time: datetime
+
+    @property
+    def is_import(self) -> bool:
+        return self.parent.startswith(UNKNOWN_PARENT_PREFIX)
 
     @property
     def entry(self) -> str:

@@ -11,6 +11,7 @@ from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
+from model.simulator.restores import Backup
 
 CLUSTER, SCHEDULE = ("EtcdCluster", "a"), ("EtcdBackupSchedule", "a-auto")
 FROM_SCHEDULE: Manifest = {"scheduleRef": {"name": "a-auto"}}
@@ -485,6 +486,23 @@ def test_rebuild_asks_if_no_backup_has_followed_a_rollback(world: Simulation, ki
     rolled_back, _ = request(world, kind, FROM_SCHEDULE)
     assert request(world, kind, FROM_SCHEDULE | rolled_back) == []
     assert world.keys("a") == expected
+
+
+def test_new_schedule_backs_up_an_import_that_replaced_data(world: Simulation) -> None:
+    world.user.create_cluster("a")
+    world.settle()
+    world.user.fill("a", 100)
+    world.user.schedule("a", 3, continuous={"enabled": False})
+    world.kubernetes.backups.files["file.db"] = Backup(("put imported",), revision=7)
+    world.user.restore("a-import", {"store": {"s3": {"bucket": "other"}}, "snapshot": {"path": "file.db"}})
+    world.settle()
+    assert world.keys("a") == {"imported"}
+    assert backups_of(world, cluster_id(world))
+
+    world.user.edit("EtcdRestore", "a-import", rollback=True)
+    world.settle()
+    snapshots = [item for item in world.store.all("EtcdBackup") if "-before-" in item["metadata"]["name"]]
+    assert {item["spec"]["store"]["s3"]["bucket"] for item in snapshots} == {"other", STORE["s3"]["bucket"]}
 
 
 def fork_without_a_base(world: Simulation, operation: str) -> None:

@@ -12,6 +12,7 @@ from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
+from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import PLANNED_RESTORE
 from etcd_operator.core.problem import Problem, sentences
@@ -137,6 +138,10 @@ def _create_snapshot(observed: Observation) -> Plan | Problem:
         message = sentences(cause, "Create that Secret again.", _SKIP_SNAPSHOT_HINT)
         return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=IDENTITY_POLL_SECONDS)
     manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
+    stores = observed.schedule_stores
+    if stores and store_identity(source.location.store) not in map(store_identity, stores):
+        # A rebuild reads the schedule's store, and must find there that the restored data was given up.
+        manifest["spec"]["store"] = stores[0].model_dump(by_alias=True, exclude_none=True, mode="json")
     if observed.expires_at:
         is_rollback = observed.restore.spec.rollback
         planned = PlannedRestore(

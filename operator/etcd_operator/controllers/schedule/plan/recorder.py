@@ -163,8 +163,10 @@ def _has_unstored_restore(observed: Observation) -> bool:
     if observed.is_suspended or not observed.cluster.is_settled:
         return False
     own_forks = forks(history)
-    is_first_data = len(own_forks) == 1 and own_forks[0].parent not in former_cluster_ids(history)
-    if not observed.backups and (is_first_data or not own_forks):
+    is_copy = (
+        len(own_forks) == 1 and not own_forks[0].is_import and own_forks[0].parent not in former_cluster_ids(history)
+    )
+    if not observed.backups and (is_copy or not own_forks):
         return False  # It may be a short drill. Its backup would make it look like the successor of the original.
     stored = (backup.contents.history for backup in observed.backups if backup.completed)
     return bool(set(request_entries(history)).difference(*stored))

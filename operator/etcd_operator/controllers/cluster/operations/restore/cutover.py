@@ -38,7 +38,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork, lineage
+from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, UNKNOWN_PARENT_PREFIX, Acceptance, Fork, lineage
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -183,7 +183,7 @@ def _describe_fork(state: ClusterState, restore: PendingRestore, cluster_id: str
     undone, now = state.applied.restored, state.observed.at
     if restore.rollback and undone:
         return Fork(parent=undone.previous_cluster_id, revision=None, child=cluster_id, time=now)
-    parent = restore.source_cluster_id or f"unknown-{restore.directory_id}"
+    parent = restore.source_cluster_id or UNKNOWN_PARENT_PREFIX + restore.directory_id
     request = pending_restore_request(state)
     # Staging can wait for days. What a parent elsewhere stores meanwhile must remain a history of its own.
     selected_at = request.selected_at if request and parent != state.applied.cluster_id else None
