@@ -60,9 +60,12 @@ class EtcdRestoreSpec(ApiModel):
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
-    """Whether to back up the current data to the same store before the restore, and before its rollback. If that
-    snapshot cannot be taken, change this field to false to continue. It does not apply to a new, empty cluster, if
-    every member has lost its data, or to the rollback of restored data that does not start.
+    """Whether to back up the current data before the restore, and before its rollback. If that snapshot cannot be
+    taken, change this field to false to continue. It does not apply to a new, empty cluster, if every member has lost
+    its data, or to the rollback of restored data that has never started.
+
+    The snapshot goes to the store of the source. That of a rollback goes to the store of a schedule of the cluster, if
+    it has one that is not suspended.
 
     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients.
     Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If

@@ -11,7 +11,7 @@ from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.key_restore import AnyRestore, EtcdKeyRestore
 from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
-from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.schedule import EtcdBackupSchedule, EtcdBackupScheduleSpec
 from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.cache import Reader
@@ -129,13 +129,16 @@ async def read_identity(kube: Kube, namespace: str, decryption: Decryption | Non
 
 
 async def find_schedule_stores(kube: Kube, namespace: str, cluster: str) -> list[Store]:
-    """Return the stores of the cluster's EtcdBackupSchedules."""
+    """Return the stores that the cluster's EtcdBackupSchedules write to. Those with continuous backup are first."""
 
-    def store_of(manifest: Manifest) -> Store | None:
+    def if_active(manifest: Manifest) -> EtcdBackupScheduleSpec | None:
         spec = EtcdBackupSchedule.model_validate(manifest).spec
-        return spec.store if spec.cluster_ref.name == cluster else None
+        # With an invalid recipient, nothing could be encrypted as that store requires.
+        is_active = not spec.suspend and not (spec.recipients and describe_invalid_recipient(spec.recipients))
+        return spec if is_active and spec.cluster_ref.name == cluster else None
 
-    return list(await kube.scan(ETCDBACKUPSCHEDULES, namespace, store_of))
+    specs = await kube.scan(ETCDBACKUPSCHEDULES, namespace, if_active)
+    return [spec.store for spec in sorted(specs, key=lambda spec: not spec.continuous.enabled)]
 
 
 async def find_schedule_recipients(kube: Kube, namespace: str, cluster: str) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.kube.names import CLUSTER_RECORD, Manifest
@@ -216,6 +217,33 @@ def test_rollback_saves_no_plain_text_after_the_private_key_is_deleted(world: Wo
     request_rollback(world)
     run(world, 5)
     assert (reason(world), world.store.all("EtcdBackup")) == ("SnapshotFailed", [])
+
+
+@pytest.mark.parametrize(
+    ("fields", "bucket"),
+    [
+        ({}, "first"),
+        ({"suspend": True}, "second"),
+        ({"encryption": {"recipients": ["age1" + "q" * 58]}}, "second"),
+    ],
+    ids=["active", "suspended", "mistyped recipient"],
+)
+def test_rollback_saves_its_snapshot_in_the_store_of_a_working_schedule(
+    world: World, fields: Manifest, bucket: str
+) -> None:
+    world.store.create(restore_manifest("one"))
+    run(world)
+    for name, extra in (("first", fields), ("second", {})):
+        schedule = {"clusterRef": {"name": "a"}, "schedule": "@daily", "store": {"s3": {"bucket": name}}, **extra}
+        world.store.create(
+            {
+                "apiVersion": API_VERSION,
+                "kind": "EtcdBackupSchedule",
+                "metadata": {"name": name, "namespace": "ns"},
+                "spec": schedule,
+            }
+        )
+    assert begin_rollback_with_snapshot(world)["spec"]["store"]["s3"]["bucket"] == bucket
 
 
 def test_rollback_of_data_that_does_not_start_needs_no_snapshot(world: World) -> None:
