@@ -448,6 +448,16 @@ def test_rebuild_before_the_next_run_does_not_undo_a_restore(world: Simulation, 
     assert world.keys("a") == expected
 
 
+def rebuild_from_the_first_of_two_candidates(world: Simulation, kind: Kind) -> None:
+    """Lose everything while the schedule is suspended, expect a refusal, and choose the data that was planned."""
+    lose_everything(world)
+    world.user.edit(*SCHEDULE, suspend=False)
+    if kind == "EtcdRestore":
+        start_empty(world)
+    planned, _ = request(world, kind, FROM_SCHEDULE)
+    assert request(world, kind, FROM_SCHEDULE | planned) == []
+
+
 @as_restore_and_bootstrap
 @pytest.mark.sampled(every=2)
 def test_rebuild_asks_if_no_backup_has_followed_a_restore(world: Simulation, kind: Kind) -> None:
@@ -458,12 +468,7 @@ def test_rebuild_asks_if_no_backup_has_followed_a_restore(world: Simulation, kin
     world.user.fill("a", 5)
     world.user.restore("a-back", FROM_SCHEDULE)
     world.settle()
-    lose_everything(world)
-    world.user.edit(*SCHEDULE, suspend=False)
-    if kind == "EtcdRestore":
-        start_empty(world)
-    restored, _ = request(world, kind, FROM_SCHEDULE)
-    assert request(world, kind, FROM_SCHEDULE | restored) == []
+    rebuild_from_the_first_of_two_candidates(world, kind)
     assert world.keys("a") == expected
 
 
@@ -479,12 +484,7 @@ def test_rebuild_asks_if_no_backup_has_followed_a_rollback(world: Simulation, ki
     world.user.edit(*SCHEDULE, suspend=True)
     world.user.edit("EtcdRestore", "a-back", rollback=True)
     world.settle()
-    lose_everything(world)
-    world.user.edit(*SCHEDULE, suspend=False)
-    if kind == "EtcdRestore":
-        start_empty(world)
-    rolled_back, _ = request(world, kind, FROM_SCHEDULE)
-    assert request(world, kind, FROM_SCHEDULE | rolled_back) == []
+    rebuild_from_the_first_of_two_candidates(world, kind)
     assert world.keys("a") == expected
 
 
