@@ -405,7 +405,7 @@ def _check_planned_restore(
 ) -> Failed | None:
     """Refuse a point that a restore may have replaced. The user would undo that restore unawares."""
     own = (manifest for manifest in reversed(catalog.manifests) if timeline_of_backup(manifest) == head.name)
-    snapshot = next((manifest for manifest in own if manifest.planned_restore), None)
+    snapshot = next((manifest for manifest in own if PlannedRestore.parse(manifest.planned_restore)), None)
     if snapshot is None or (planned := PlannedRestore.parse(snapshot.planned_restore)) is None:
         return None
     if head.cluster_id == query.cluster.cluster_id or not planned.may_switch_after(head.last_time):

@@ -427,6 +427,11 @@ def safety_snapshot(source: str = name_at(0), revision: int = 150) -> StoredBack
     return backup("a1", 90, 300, safety_snapshot=True, planned_restore=str(planned))
 
 
+def test_invalid_plan_does_not_hide_an_earlier_one() -> None:
+    later = backup("a1", 91, 300, safety_snapshot=True, planned_restore="?")
+    assert "A restore began" in refusal(catalog(*PRODUCTION, safety_snapshot(), later)).message
+
+
 @pytest.mark.parametrize("cluster_id", ["", "e1"], ids=["lost", "created again"])
 @pytest.mark.parametrize(
     ("during_staging", "latest"),
