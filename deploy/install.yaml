@@ -3429,8 +3429,8 @@ spec:
                       rule: '!has(self.time) || !has(self.revision)'
                   startEmptyIfNoBackup:
                     default: false
-                    description: 'Whether to start empty if the object store is readable and has no backup or segment,
-                      not even a damaged one.
+                    description: 'Whether to start empty if the object store is readable and has no trace of a backup
+                      or of a restore.
 
 
                       One manifest then serves the first installation and every rebuild. A mistyped prefix looks

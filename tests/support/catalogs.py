@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork, Origin
@@ -67,12 +68,15 @@ def markers(history: Iterable[str], cluster: str = "a") -> tuple[HistoryMarker, 
     return tuple(HistoryMarker(namespace="ns", cluster=cluster, entry=entry) for entry in history)
 
 
-def catalog(*contents: StoredBackup | Span | HistoryMarker) -> Catalog:
+def catalog(*contents: StoredBackup | Span | HistoryMarker | Announcement) -> Catalog:
     backups = sorted((item for item in contents if isinstance(item, StoredBackup)), key=lambda item: item.time)
     spans = [item for item in contents if isinstance(item, Span)]
     files = [item.name for item in contents if isinstance(item, HistoryMarker)]
     recording = Recording().with_files(files).with_spans(spans)
-    return Catalog(backups=tuple(backups), recordings={"s": recording} if spans or files else {})
+    announcements = tuple(item for item in contents if isinstance(item, Announcement))
+    return Catalog(
+        backups=tuple(backups), announcements=announcements, recordings={"s": recording} if spans or files else {}
+    )
 
 
 def forked(parent: str, revision: int | None, child: str, minute: int, *, replaced: str = "") -> tuple[str, ...]:

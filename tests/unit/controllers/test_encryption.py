@@ -8,7 +8,7 @@ import pytest
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.controllers.backup.resources import build_lookup_job, build_remove_job, build_save_job
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
-from etcd_operator.core.kube.names import PLANNED_RESTORE, RESTORE_SOURCE, Manifest
+from etcd_operator.core.kube.names import RESTORE_SOURCE, Manifest
 from support import restores, schedules
 from support.backups import SAVE_RESULT, cluster, raw_backup
 from support.encryption import (
@@ -190,7 +190,6 @@ def test_adding_the_key_replaces_a_safety_snapshot_that_was_refused() -> None:
     world.settle()
     refused = world.snapshot()
     annotations = dict(world.named("EtcdBackup", refused)["metadata"]["annotations"])
-    assert f"/{BACKUP}/" in annotations.pop(PLANNED_RESTORE)
     assert annotations == {RESTORE_SOURCE: BACKUP}
     world.change("EtcdBackup", refused, {"status": {"phase": "Failed", "message": "The backup is encrypted."}})
     world.settle()

@@ -15,6 +15,7 @@ import random
 import sys
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -31,6 +32,7 @@ from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.apiserver.served_data import is_record
+from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.segments import Span, timeline_of
 from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_RECORD, Manifest
@@ -58,6 +60,15 @@ SPAN = Span(
     last_revision=1001,
     since_ms=1_800_000_000_000,
     until_ms=1_800_000_010_000,
+)
+ANNOUNCEMENT = Announcement(
+    request="back-0123abcd",
+    cluster=cluster_digest("ns/a"),
+    cluster_id="e1",
+    requested_at=datetime(2027, 1, 15, 9, tzinfo=UTC),
+    expires_at=datetime(2027, 1, 15, 10, tzinfo=UTC),
+    source="plain",
+    revision=1001,
 )
 NODE_MANIFEST = b"kind: Pod\n"
 NODE_RECORD = ReplacementRecord(
@@ -154,6 +165,7 @@ async def _fill_store(folder: Path) -> None:
         encoder.add(RECORD)
         segment, content = encoder.finish(SPAN)
         await store.put(stored_name(SCHEDULE, segment.name), content)
+    await store.create(ANNOUNCEMENT.name, b"")
     (folder.parent / "test-identity.txt").write_text(f"{identity}\n")
 
 

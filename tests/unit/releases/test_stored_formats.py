@@ -17,6 +17,7 @@ from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.agent.apiserver.record import ReplacementStore
 from etcd_operator.agent.continuous.codec import decrypt, read_records
 from etcd_operator.agent.restore.fetch import fetch
+from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import read_segment, scan_segments
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -191,6 +192,10 @@ async def test_backup_is_downloaded(release: Path, name: str, tmp_path: Path, mo
         monkeypatch.setenv(variable, value)
     manifest = await fetch(Folder(release / "store"), name, tmp_path / "snapshot.db")
     assert (manifest["revision"], manifest["cluster_id"], manifest["key_ages"]["keys"]) == (1000, "e1", 100)
+
+
+async def test_announcement_is_found(release: Path) -> None:
+    assert (await read_catalog(Folder(release / "store"))).announcements == (freeze.ANNOUNCEMENT,)
 
 
 async def test_segments_are_found_and_decoded(release: Path) -> None:

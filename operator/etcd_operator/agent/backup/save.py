@@ -65,8 +65,6 @@ class Task:
     history: Sequence[str] = ()
     #: The backup has the data that a restore is about to replace.
     safety_snapshot: bool = False
-    #: See `BackupManifest.planned_restore`.
-    planned_restore: str = ""
     #: Find the stored backup with the ID `backup_uid`, and never take a snapshot.
     lookup_only: bool = False
     #: Fail instead of adopting a backup that an earlier EtcdBackup of the same name stored.
@@ -230,7 +228,6 @@ async def store_snapshot(
         recipients=tuple(task.recipients),
         history=tuple(task.history),
         safety_snapshot=task.safety_snapshot,
-        planned_restore=task.planned_restore,
         **source.manifest_fields(),
         key_ages=await source.read_key_ages() if source.read_key_ages else None,
         snapshot_bytes=upload.packer.snapshot.size,

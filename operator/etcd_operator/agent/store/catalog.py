@@ -11,6 +11,7 @@ from etcd_operator.agent.store.errors import is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.agent.store.segments import read_recordings
+from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import DATA_NAME
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
@@ -24,9 +25,11 @@ ManifestCache = dict[tuple[str, datetime], BackupManifest]
 
 
 async def read_catalog(store: BackupStore) -> Catalog:
-    """Return the backups and the segments in the store. Other files are ignored. Raises `StoreError`."""
-    catalog = await read_backups(store, await store.list(), {})
-    return replace(catalog, recordings=await read_recordings(store))
+    """Return the backups, segments and announcements. Other files are ignored. Raises `StoreError`."""
+    files = await store.list()
+    catalog = await read_backups(store, files, {})
+    announcements = sorted(filter(None, map(Announcement.parse, files)), key=lambda item: item.requested_at)
+    return replace(catalog, recordings=await read_recordings(store), announcements=tuple(announcements))
 
 
 async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache: ManifestCache) -> Catalog:

@@ -142,7 +142,7 @@ class BootstrapSpec(ApiModel):
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """
     start_empty_if_no_backup: bool = False
-    """Whether to start empty if the object store is readable and has no backup or segment, not even a damaged one.
+    """Whether to start empty if the object store is readable and has no trace of a backup or of a restore.
 
     One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first
     installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap.

@@ -128,17 +128,17 @@ async def read_identity(kube: Kube, namespace: str, decryption: Decryption | Non
     return IdentitySecret.of(name, parse_identities(map(b64decode, (secret.get("data") or {}).values())))
 
 
-async def find_schedule_stores(kube: Kube, namespace: str, cluster: str) -> list[Store]:
-    """Return the stores that the cluster's EtcdBackupSchedules write to. Those with continuous backup are first."""
+async def find_schedule_stores(kube: Kube, namespace: str, cluster: str) -> dict[str, Store]:
+    """Return, by name, where the cluster's EtcdBackupSchedules write to. Those with continuous backup are first."""
 
-    def if_active(manifest: Manifest) -> EtcdBackupScheduleSpec | None:
+    def if_active(manifest: Manifest) -> tuple[str, EtcdBackupScheduleSpec] | None:
         spec = EtcdBackupSchedule.model_validate(manifest).spec
         # With an invalid recipient, nothing could be encrypted as that store requires.
         is_active = not spec.suspend and not (spec.recipients and describe_invalid_recipient(spec.recipients))
-        return spec if is_active and spec.cluster_ref.name == cluster else None
+        return (manifest["metadata"]["name"], spec) if is_active and spec.cluster_ref.name == cluster else None
 
-    specs = await kube.scan(ETCDBACKUPSCHEDULES, namespace, if_active)
-    return [spec.store for spec in sorted(specs, key=lambda spec: not spec.continuous.enabled)]
+    schedules = await kube.scan(ETCDBACKUPSCHEDULES, namespace, if_active)
+    return {name: spec.store for name, spec in sorted(schedules, key=lambda item: not item[1].continuous.enabled)}
 
 
 async def find_schedule_recipients(kube: Kube, namespace: str, cluster: str) -> tuple[str, ...]:

@@ -17,7 +17,6 @@ from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
-from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.backup.presence import MAX_EXPECTED
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.scratch_etcd import (
@@ -56,14 +55,7 @@ from etcd_operator.core.helper.settings import (
     settings_digest,
 )
 from etcd_operator.core.kube.merge import keyed_items
-from etcd_operator.core.kube.names import (
-    HELPER_FOR,
-    PLANNED_RESTORE,
-    PRUNE_SEGMENTS,
-    RESTORE_SOURCE,
-    SETTINGS_DIGEST,
-    Manifest,
-)
+from etcd_operator.core.kube.names import HELPER_FOR, PRUNE_SEGMENTS, RESTORE_SOURCE, SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.kube.views import KubeObject
 
@@ -112,7 +104,6 @@ def build_save_job(
         "namespace": backup.metadata.namespace,
         "history": sorted(history),
         "safety_snapshot": SAFETY_SNAPSHOT_LABEL in backup.metadata.labels,
-        "planned_restore": str(PlannedRestore.parse(backup.metadata.annotations.get(PLANNED_RESTORE, "")) or ""),
         "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
         "certificate": ETCD_CLIENT_PATH if tls else "",
         "verify": backup.spec.verify,

@@ -73,4 +73,5 @@ def _dependency_keys(key: Key, observed: Observation) -> frozenset[Key]:
     names = [("EtcdCluster", observed.cluster_name), ("EtcdBackup", observed.snapshot_name)]
     names += [("EtcdBackup", source.backup_ref.name)] if source.backup_ref else []
     names += [("EtcdBackupSchedule", source.schedule_ref.name)] if source.schedule_ref else []
+    names += [("EtcdBackupSchedule", name) for name in observed.schedule_stores]
     return frozenset(Key(kind, key.namespace, name) for kind, name in names)

@@ -7,16 +7,16 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES, PODS
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
     find_schedule_recipients,
     find_schedule_stores,
-    find_selection_pod,
     read_identity,
     resolve_restore_source,
 )
 from etcd_operator.clients.kube.store_pods import StoreRunReader
+from etcd_operator.controllers.restore.plan.announcement import find_due_announcements
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
@@ -26,7 +26,9 @@ from etcd_operator.controllers.restore.state import (
 )
 from etcd_operator.core.backup.damage import staging_failure
 from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.helper.pod import Purpose, purpose_labels
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
+from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 _UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backup is selected yet.", transient=True)
@@ -45,15 +47,30 @@ def is_finalized(restore: EtcdRestore) -> bool:
 async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime) -> Observation | None:
     """Parse the restore and read its dependencies. Return None if it is finished and finalized."""
     restore = EtcdRestore.model_validate(raw)
-    namespace = restore.metadata.namespace
     if is_finalized(restore):
         return None
     observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=restore.status.source or _UNSELECTED)
+    observed = await _with_dependencies(kube, runs, observed)
+    announcements = tuple([await runs.observe(run) for run in find_due_announcements(observed)])
+    needed = {run.task.name for run in (observed.search, *announcements) if run}
+    obsolete_pods = tuple(pod for pod in await _list_own_pods(kube, restore) if pod.name not in needed)
+    return replace(observed, announcements=announcements, obsolete_pods=obsolete_pods)
+
+
+async def _list_own_pods(kube: Kube, restore: EtcdRestore) -> list[Pod]:
+    def if_owned(manifest: Manifest) -> Pod | None:
+        pod = Pod(manifest)
+        return pod if any(owner.get("uid") == restore.metadata.uid for owner in pod.owners) else None
+
+    return await kube.scan(PODS, restore.metadata.namespace, if_owned, labels=purpose_labels(Purpose.STORE))
+
+
+async def _with_dependencies(kube: Kube, runs: StoreRunReader, observed: Observation) -> Observation:
+    restore, now = observed.restore, observed.at
+    namespace = restore.metadata.namespace
     cluster = await kube.get(ETCDCLUSTERS, namespace, observed.cluster_name)
     observed = replace(observed, cluster=EtcdCluster.model_validate(cluster) if cluster else None)
-    if restore.status.source or observed.has_ended:
-        observed = replace(observed, finished_search=await find_selection_pod(kube, restore, restore.spec.from_))
-    elif observed.cluster:
+    if observed.cluster and not restore.status.source and not observed.has_ended:
         source, search = await resolve_restore_source(
             runs, restore, observed.cluster, now, only_if_empty=observed.needs_empty_cluster
         )
@@ -72,8 +89,8 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
     snapshot = await _read_backup(kube, namespace, observed.snapshot_name)
     if snapshot is None and restore.spec.safety_snapshot:
         recipients = await find_schedule_recipients(kube, namespace, observed.cluster_name)
-        stores = await find_schedule_stores(kube, namespace, observed.cluster_name) if restore.spec.rollback else ()
-        observed = replace(observed, schedule_recipients=recipients, schedule_stores=tuple(stores))
+        observed = replace(observed, schedule_recipients=recipients)
+    observed = replace(observed, schedule_stores=await find_schedule_stores(kube, namespace, observed.cluster_name))
     return replace(observed, snapshot=snapshot, blocking_restore=await _find_blocking_restore(kube, observed))
 
 

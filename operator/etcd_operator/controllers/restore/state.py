@@ -5,7 +5,7 @@ The request is the annotation with which an EtcdRestore asks the EtcdCluster to 
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from etcd_operator.api.backup import EtcdBackup
@@ -16,7 +16,7 @@ from etcd_operator.api.store import Store
 from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, lifetime_of
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.managed_fields import field_set_at
@@ -42,8 +42,10 @@ class Observation:
     source: RestoreSource | Problem
     #: The pod that selects the data, until its result is recorded.
     search: StoreRun | None = None
-    #: Its pod after that, or after the restore has ended.
-    finished_search: Pod | None = None
+    #: The pods that announce the restore or rollback in the spec, until it is submitted.
+    announcements: tuple[StoreRun, ...] = ()
+    #: The pods of both kinds that are no longer needed.
+    obsolete_pods: tuple[Pod, ...] = ()
     #: The safety snapshot, which is a backup of the data that the restore or rollback in the spec replaces.
     snapshot: EtcdBackup | None = None
     #: During a rollback, the safety snapshot of the restore.
@@ -56,8 +58,8 @@ class Observation:
     identity: IdentitySecret | None = None
     #: The public keys that an EtcdBackupSchedule of the cluster encrypts for. Read until the safety snapshot exists.
     schedule_recipients: tuple[str, ...] = ()
-    #: The stores of the cluster's schedules. Read only for the safety snapshot of a rollback.
-    schedule_stores: tuple[Store, ...] = ()
+    #: See `find_schedule_stores`. Not read while the EtcdCluster has the request for the restore.
+    schedule_stores: Mapping[str, Store] = field(default_factory=dict)
 
     @property
     def id(self) -> str:
@@ -107,6 +109,15 @@ class Observation:
             return False
         has_switched = self.progress is not None and self.progress.cluster_id is not None
         return has_switched or status.completed_at is not None or status.phase == "Failed"
+
+    @property
+    def can_roll_back(self) -> bool:
+        """Whether a rollback could replace data. Otherwise the EtcdCluster rejects it, or only cancels the restore."""
+        last = self.cluster.status.restore if self.cluster else None
+        is_superseded = last is not None and last.id != self.id and last.cluster_id is not None
+        is_expired = self.expires_at is not None and self.expires_at <= self.at
+        is_undone = request_key(self.id, rollback=True) in self.history
+        return self.id in self.history and not (is_superseded or is_expired or is_undone)
 
     @property
     def requested_cluster_id(self) -> str | None:

@@ -46,7 +46,6 @@ class BackupManifest:
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.
         safety_snapshot: The backup has the data that a restore was about to replace.
-        planned_restore: If that was an EtcdRestore, the text of its `PlannedRestore`.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.
     """
@@ -75,7 +74,6 @@ class BackupManifest:
     corrupt: bool = False
     history: tuple[str, ...] = ()
     safety_snapshot: bool = False
-    planned_restore: str = ""
     recipients: tuple[str, ...] = ()
     verified: str = "None"
     verification_error: str = ""
@@ -93,7 +91,7 @@ class BackupManifest:
 
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. Those that may not fit are omitted."""
-        omitted = ("recipients", "history", "planned_restore")
+        omitted = ("recipients", "history")
         return {name: value for name, value in asdict(self).items() if name not in omitted}
 
     def to_json(self) -> str:
@@ -116,7 +114,6 @@ class BackupManifest:
             values["members"] = tuple(map(str, data["members"]))
             values["recipients"] = tuple(map(str, data.get("recipients", ())))
             values["history"] = tuple(map(str, data.get("history", ())))
-            values["planned_restore"] = str(data.get("planned_restore", ""))
             if ages := data.get("key_ages"):
                 revisions = tuple(map(int, ages["oldest_revisions"]))
                 total = None if ages.get("total") is None else int(ages["total"])

@@ -156,6 +156,17 @@ def restored_revision(history: Iterable[str], cluster_id: str) -> int | None:
     return max((int(revision) for revision in revisions if revision.isdecimal()), default=None)
 
 
+def cluster_id_before_restore(cluster_id: str, history: Collection[str]) -> str:
+    """Return the etcd cluster ID whose data the last restore has replaced, or "" if there is none."""
+    fork_of = {fork.child: fork for fork in forks(history)}
+    former_ids = set(former_cluster_ids(history))
+    while (fork := fork_of.pop(cluster_id, None)) and fork.revision is None:  # Quorum recoveries have followed.
+        cluster_id = fork.parent
+        former_ids.discard(cluster_id)
+    start_times = {child: fork.time.timestamp() for child, fork in fork_of.items()}
+    return max(sorted(former_ids), key=lambda former_id: start_times.get(former_id, 0), default="")
+
+
 def forks(history: Iterable[str]) -> list[Fork]:
     """Return the forks in a history, in no particular order."""
     return [

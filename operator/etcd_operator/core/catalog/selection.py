@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any, Self
 
+from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
@@ -345,9 +345,11 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     point = _last_point(catalog, ancestry)
     if point is None:
         others = [timeline for timeline in timelines.all if timeline.is_stored or timeline.has_safety_snapshot]
+        unsettled = _find_unsettled(catalog, timelines, others[-1] if others else None)
         return _refuse(
             ErrorCode.BACKUP_NOT_FOUND,
             "The store has no usable backup of the cluster's latest data.",
+            _describe_unsettled(unsettled[-1]) if unsettled else "",
             describe_histories(catalog, query, others) or _describe_unusable(catalog),
         )
     if gap := _find_gap(catalog, ancestry, point, now):
@@ -359,7 +361,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             "The latest history has never had a key, but an earlier one has. Choose one.",
             describe_histories(catalog, query, [hidden, heads[0]]),
         )
-    if refusal := _check_planned_restore(catalog, query, timelines, heads[0], point):
+    if refusal := _check_announcements(catalog, query, timelines, heads[0], point):
         return refusal
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
@@ -400,40 +402,68 @@ def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
     )
 
 
-def _check_planned_restore(
+def _check_announcements(
     catalog: Catalog, query: Query, timelines: Timelines, head: Timeline, point: Point
 ) -> Failed | None:
-    """Refuse a point that a restore may have replaced. The user would undo that restore unawares."""
-    own = (manifest for manifest in reversed(catalog.manifests) if timeline_of_backup(manifest) == head.name)
-    snapshot = next((manifest for manifest in own if PlannedRestore.parse(manifest.planned_restore)), None)
-    if snapshot is None or (planned := PlannedRestore.parse(snapshot.planned_restore)) is None:
+    """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
+    if head.cluster_id == query.cluster.cluster_id:
         return None
-    if head.cluster_id == query.cluster.cluster_id or not planned.may_switch_after(head.last_time):
-        return None
-    if planned.request + ABANDONED_SUFFIX in timelines.histories[head.cluster]:
-        return None
-    if planned.is_rollback:
-        replaced = timelines.replaced_by(head, snapshot.history)
-        source: Point | Failed | None = _last_point(catalog, timelines.ancestry(replaced)) if replaced else None
-    else:
-        named = replace(query, name=planned.backup, target=Target(revision=planned.revision or None))
-        source = _select_named(catalog, named)
-    if not isinstance(source, Point):
-        name = "the data before the restore" if planned.is_rollback else planned.backup or "a snapshot file"
-        alternatives = sentences(
-            f"Its source, {name}, is not available here. Restore that, or choose below.",
-            describe_candidates(find_held_backups(catalog, query.cluster)[1 - MAX_CANDIDATES :], query),
-        )
-    elif (source.cluster_id, source.revision) == (point.cluster_id, point.revision):
-        return None
-    else:
-        restored = replace(Candidate.of(source), is_time_exact=planned.is_rollback or not source.needs_replay)
-        alternatives = sentences(
-            "The first candidate is what it was restoring, and the second is what it was replacing. Choose one.",
-            _describe_candidate(restored, query),
-        )
-    cause = f"A restore began to replace the latest data ({planned.request}), and no later backup shows its outcome."
-    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, alternatives, _describe_point(point, query))
+    for announcement in reversed(_find_unsettled(catalog, timelines, head)):
+        source = _find_announced_source(catalog, query, timelines, announcement)
+        if source is None:
+            alternatives = sentences(
+                "Its source is not available here. Restore that, or choose below.",
+                describe_candidates(find_held_backups(catalog, query.cluster)[1 - MAX_CANDIDATES :], query),
+            )
+        elif (source.cluster_id, source.revision) == (point.cluster_id, point.revision):
+            continue
+        else:
+            restored = replace(Candidate.of(source), is_time_exact=announcement.is_rollback or not source.needs_replay)
+            alternatives = sentences(
+                "The first candidate is what it was restoring, and the second is what it was replacing. Choose one.",
+                _describe_candidate(restored, query),
+            )
+        cause = _describe_unsettled(announcement)
+        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, alternatives, _describe_point(point, query))
+    return None
+
+
+def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | None) -> list[Announcement]:
+    """Return the announcements whose switch may have followed all that the cluster's last timeline has stored."""
+    cluster = cluster_digest(last.cluster if last else timelines.known.key)
+
+    def is_settled(announcement: Announcement) -> bool:
+        histories = (item.history for item in catalog.manifests if item.cluster_id == announcement.cluster_id)
+        has_failed = any(announcement.request + ABANDONED_SUFFIX in history for history in histories)
+        if has_failed or announcement.cluster_id == timelines.known.cluster_id:
+            return True
+        if last is None:
+            return False
+        if last.cluster_id == announcement.cluster_id:
+            return not announcement.may_switch_after(last.last_time)
+        # That is the outcome or something later. Or it is the original, and only a drill was restored.
+        return timelines.has_existed_since(last, announcement.requested_at)
+
+    return [item for item in catalog.announcements if item.cluster == cluster and not is_settled(item)]
+
+
+def _find_announced_source(
+    catalog: Catalog, query: Query, timelines: Timelines, announcement: Announcement
+) -> Point | None:
+    if announcement.is_rollback:
+        timeline = timelines.find(announcement.source)
+        return _last_point(catalog, timelines.ancestry(timeline)) if timeline else None
+    named = replace(query, name=announcement.source, target=Target(revision=announcement.revision or None))
+    source = _select_named(catalog, named)
+    return source if isinstance(source, Point) else None
+
+
+def _describe_unsettled(announcement: Announcement) -> str:
+    request = f"{announcement.request}, requested at {timestamp(announcement.requested_at)}"
+    return (
+        f"A {announcement.operation} began to replace the latest data ({request}), and no later backup shows its "
+        "outcome."
+    )
 
 
 def _describe_surprise(point: Point, head: Timeline) -> str:
@@ -447,6 +477,8 @@ def _describe_surprise(point: Point, head: Timeline) -> str:
 def _describe_unusable(catalog: Catalog) -> str:
     if unusable := [backup for backup in catalog.backups if backup.problem]:
         return f"Backup {unusable[-1].name} cannot be used. {unusable[-1].problem}"
+    if catalog.announcements:
+        return "Use the source of the last restore or migration. To start empty, use another prefix or path."
     return "Check its prefix or path, or use another source."
 
 

@@ -13,11 +13,11 @@ A timeline that has not ended is a *head*. "The latest" has a meaning only if th
 timelines are never compared, because the revision bump of a restore follows the clock.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import lru_cache
-from itertools import groupby, takewhile
+from itertools import groupby
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
@@ -141,7 +141,7 @@ class Timelines:
     def ancestry(self, timeline: Timeline) -> list[Ancestor]:
         """Return the timeline, and then those that its data comes from, as far as they are known."""
         ancestors = [Ancestor(timeline=timeline)]
-        while (fork := self._fork_of(ancestors[-1].timeline)) and (parent := self._find(fork.parent)):
+        while (fork := self._fork_of(ancestors[-1].timeline)) and (parent := self.find(fork.parent)):
             if any(ancestor.timeline == parent for ancestor in ancestors):  # Anyone who can write to the store can lie.
                 break
             ancestors.append(Ancestor(timeline=parent, revision=fork.revision))
@@ -154,14 +154,10 @@ class Timelines:
             return None
         return next((item for item in reversed(self.all) if item.has_data and item.may_belong_to(head.cluster)), None)
 
-    def replaced_by(self, head: Timeline, history: Iterable[str]) -> Timeline | None:
-        """Return where a rollback of the last restore of the head leads, if the store has that timeline.
-
-        `history` is that of one of its backups. Unlike `histories`, it lacks the entries of earlier EtcdClusters.
-        """
-        recovered = takewhile(lambda ancestor: ancestor.revision is None, self.ancestry(head))
-        former_ids = former_cluster_ids(history) - {ancestor.timeline.cluster_id for ancestor in recovered}
-        return next((timeline for timeline in reversed(self.all) if timeline.cluster_id in former_ids), None)
+    def has_existed_since(self, timeline: Timeline, time: datetime) -> bool:
+        """Whether it has started or stored anything at that time or later. Only its start has the operator's time."""
+        fork = self._fork_of(timeline)
+        return time <= timeline.last_time or (fork is not None and time <= fork.time)
 
     def accepted_at(self, timeline: Timeline) -> datetime | None:
         """Return the last time at which the user accepted the data of the timeline or of an ancestor."""
@@ -199,7 +195,7 @@ class Timelines:
         history = self.histories.get(timeline.cluster, frozenset())
         return next((fork for fork in _forks(history) if fork.child == timeline.cluster_id), None)
 
-    def _find(self, cluster_id: str) -> Timeline | None:
+    def find(self, cluster_id: str) -> Timeline | None:
         return next((timeline for timeline in self.all if timeline.cluster_id == cluster_id), None)
 
 

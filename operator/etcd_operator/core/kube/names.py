@@ -99,8 +99,6 @@ OWNS_STORED_BACKUP = f"{GROUP}/owns-stored-backup"
 #: On the unencrypted EtcdBackup that saves the current data before a restore: the name of the stored backup that will
 #: be restored. The current data is saved without encryption only if that stored backup is not encrypted either.
 RESTORE_SOURCE = f"{GROUP}/restore-source"
-#: On the safety snapshot of an EtcdRestore: a `PlannedRestore`, which the backup takes to the store.
-PLANNED_RESTORE = f"{GROUP}/planned-restore"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 PREVIOUS_CLUSTER_ID = f"{GROUP}/previous-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims after bootstrap: etcd's cluster ID in hex, as etcdctl prints it.

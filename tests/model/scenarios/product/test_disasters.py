@@ -10,7 +10,8 @@ import pytest
 from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.kube.names import Manifest
 from model.simulator.product.simulation import Simulation
-from model.simulator.product.user import STORE
+from model.simulator.product.user import MIGRATION, STORE
+from model.simulator.product.world import MIGRATION_TARGET
 from model.simulator.restores import Backup
 
 CLUSTER, SCHEDULE = ("EtcdCluster", "a"), ("EtcdBackupSchedule", "a-auto")
@@ -486,6 +487,114 @@ def test_rebuild_asks_if_no_backup_has_followed_a_rollback(world: Simulation, ki
     world.settle()
     rebuild_from_the_first_of_two_candidates(world, kind)
     assert world.keys("a") == expected
+
+
+def replace_data_without_a_backup(world: Simulation, operation: str) -> None:
+    """Switch to other data, without a safety snapshot in the schedule's store and without a backup afterward."""
+    if operation == "rollback":
+        world.user.restore("a-back", FROM_SCHEDULE, safetySnapshot=False)
+        world.settle()
+        write_and_store(world)
+    earlier_id, world.jobs.are_backups_slow = cluster_id(world), True
+    world.recorders.hang = True
+    if operation == "rollback":
+        world.user.edit("EtcdRestore", "a-back", rollback=True)
+    elif operation == "older backup":
+        world.user.restore("a-back", FROM_SCHEDULE | {"name": backups_of(world, earlier_id)[0]}, safetySnapshot=False)
+    else:
+        world.user.restore_foreign_data("a-other", keys=9, is_import=operation == "import", safetySnapshot=False)
+    world.run_until(lambda: world.is_ready(*CLUSTER) and cluster_id(world) != earlier_id)
+
+
+@with_and_without_recording
+@pytest.mark.parametrize("operation", ["older backup", "rollback", "import", "foreign backup"])
+@pytest.mark.sampled(every=4)
+def test_rebuild_asks_if_a_switch_has_left_no_snapshot(world: Simulation, operation: str, is_recorded: bool) -> None:
+    start_production(world, is_recorded=is_recorded)
+    write_and_store(world)
+    replace_data_without_a_backup(world, operation)
+    restored = world.keys("a")
+    world.faults.lose_all_objects()
+    world.jobs.are_backups_slow = world.recorders.hang = False
+    candidates = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+    has_source = operation in ("older backup", "rollback")
+    assert len(candidates) == 1 + has_source, world.describe()
+    assert request(world, "EtcdCluster", candidates[0]) == []
+    assert (world.keys("a") == restored) == has_source
+    write_and_store(world)
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+
+
+def start_without_a_backup(world: Simulation, cluster: str = "a") -> None:
+    world.user.create_cluster(cluster)
+    world.settle()
+    world.user.schedule(cluster, 3, schedule="0 0 29 2 *", continuous={"enabled": False})
+    world.settle()
+
+
+def confirm_cutover(world: Simulation) -> None:
+    world.user.create_migration()
+    world.run_until(lambda: world.phase("EtcdMigration", MIGRATION) == "ReadyForCutover")
+    world.user.confirm_cutover()
+
+
+@pytest.mark.parametrize("cluster", ["a", MIGRATION_TARGET], ids=["import", "migration"])
+def test_rebuild_does_not_start_empty_after_the_first_data_has_arrived(world: Simulation, cluster: str) -> None:
+    start_without_a_backup(world, cluster)
+    if cluster == MIGRATION_TARGET:
+        world.jobs.are_backups_slow = True
+        confirm_cutover(world)
+        world.run_until(lambda: world.phase("EtcdMigration", MIGRATION) == "Completed")
+    else:
+        replace_data_without_a_backup(world, "import")
+    world.faults.lose_all_objects()
+    world.run(2)
+    world.user.create_cluster(cluster, bootstrap={"from": FROM_STORE, "startEmptyIfNoBackup": True})
+    world.settle()
+    assert not world.is_ready("EtcdCluster", cluster)
+    assert "A restore began" in world.status("EtcdCluster", cluster)["message"]
+
+
+def test_cutover_does_not_fence_the_source_while_the_store_is_down(world: Simulation) -> None:
+    start_without_a_backup(world, MIGRATION_TARGET)
+    world.bucket.set_state("read-only")
+    confirm_cutover(world)
+    world.run(30, seconds=3)
+    assert (world.phase("EtcdMigration", MIGRATION), bool(world.source.fences)) == ("Preparing", False)
+    assert "spec.suspend" in world.status("EtcdMigration", MIGRATION)["message"]
+    world.run(30, seconds=30)
+    assert world.phase("EtcdMigration", MIGRATION) == "Canceled"
+    world.bucket.set_state("up")
+    world.settle()
+    assert world.status("EtcdCluster", MIGRATION_TARGET)["empty"]
+    assert world.is_ready("EtcdCluster", MIGRATION_TARGET)
+
+
+def test_new_schedule_backs_up_the_restored_data_of_another_cluster(world: Simulation) -> None:
+    start_without_a_backup(world)
+    world.user.restore_foreign_data("a-other", keys=9, is_import=False)
+    world.settle()
+    assert backups_of(world, cluster_id(world))
+
+
+def test_restore_waits_for_a_store_that_cannot_record_it(world: Simulation) -> None:
+    start_production(world, is_recorded=False)
+    expected, first = world.keys("a"), backups_of(world, cluster_id(world))[0]
+    write_and_store(world)
+    world.bucket.set_state("read-only")
+    world.user.restore("a-latest", FROM_SCHEDULE, safetySnapshot=False)
+    world.run_until(lambda: world.is_ready("EtcdRestore", "a-latest"))  # A rebuild would get the same data.
+
+    world.user.restore("a-back", FROM_SCHEDULE | {"name": first}, safetySnapshot=False)
+    world.run(30, seconds=3)
+    assert world.phase("EtcdRestore", "a-back") == "Pending"
+    message = world.status("EtcdRestore", "a-back")["message"]
+    assert "denied access" in message
+    assert "spec.suspend" in message
+    world.user.edit(*SCHEDULE, suspend=True)
+    world.run_until(lambda: world.is_ready("EtcdRestore", "a-back"))
+    assert world.keys("a") == expected
+    assert not [pod for pod in world.store.all("Pod") if pod["metadata"]["name"].startswith("a-back")]
 
 
 def test_new_schedule_backs_up_an_import_that_replaced_data(world: Simulation) -> None:

@@ -181,6 +181,8 @@ class Jobs:
         work: Coroutine[Any, Any, dict[str, Any] | None]
         if "check-store" in container["command"]:
             work = self._check_store(container["command"], environment[NAME_VARIABLE])
+        elif "announce" in container["command"]:
+            work = self._announce(container["command"][-1])
         elif container["command"][-1] == "select":
             work = self._downloads.select(container)
         elif "restore-keys" in container["command"]:
@@ -203,6 +205,9 @@ class Jobs:
         options = dict(argument.partition("=")[::2] for argument in command)
         await check(self._bucket, name, needs_deletion="--needs-deletion" in options)
         return await summarize_store(self._bucket, options["--schedule"], options["--cluster"])
+
+    async def _announce(self, name: str) -> None:
+        await self._bucket.create(name, b"")
 
     async def _remove(self, environment: Mapping[str, str]) -> dict[str, Any]:
         result = await remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])

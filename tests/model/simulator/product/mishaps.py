@@ -263,6 +263,17 @@ def _lose_all_objects_twice(scene: Scene) -> None:
     scene.world.jobs.are_backups_slow = False
 
 
+def _lose_all_objects_after_a_restore(scene: Scene) -> None:
+    """Neither a safety snapshot nor a later backup shows the restore."""
+    have_stored_data(scene)
+    source = choose_backup(scene)
+    scene.world.jobs.are_backups_slow = True
+    scene.world.user.restore(scene.new_name("unsaved"), source, safetySnapshot=False)
+    scene.world.run(scene.random.randint(3, 25), seconds=3)
+    _lose_all_objects(scene)
+    scene.world.jobs.are_backups_slow = False
+
+
 #: What tests the selection of the latest point. A history adds these more often than other mishaps.
 DISASTERS: dict[str, Action] = {
     "objects vanish from the store": _lose_stored_objects,
@@ -270,6 +281,7 @@ DISASTERS: dict[str, Action] = {
     "a second cluster writes to the store": _add_second_writer,
     "all Kubernetes objects are lost": _lose_all_objects,
     "all Kubernetes objects are lost twice": _lose_all_objects_twice,
+    "all Kubernetes objects are lost after a restore": _lose_all_objects_after_a_restore,
 }
 MISHAPS: dict[str, Action] = {
     "the operator is down": lambda scene: scene.world.faults.stop_operator(),

@@ -9,7 +9,6 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
-from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.continuous.windows import Target
 from model.simulator.product.downloads import Selection
 from model.simulator.product.timelines import Holdings, Point, Timeline
@@ -145,7 +144,7 @@ class SelectionCheck:
             not self._holdings.bases_for(expected, self._only)
             or self._has_unrecorded_writes(current, expected)
             or self._is_empty_beside_data(current)
-            or ("A restore began" in message and self._was_lost_during_restore(current, expected))
+            or ("began to replace" in message and self._was_lost_during_restore(current, expected))
             or self._may_be_held(current, expected)
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
         )
@@ -165,11 +164,15 @@ class SelectionCheck:
         """Whether the cluster is gone, and stored its last file while an EtcdRestore could still change its data."""
         manifests = [backup.manifest for backup in self._holdings.backups(current)]
         revisions = {manifest.name: manifest.revision for manifest in manifests}
+        # The store has no data of the later timelines, or else one of them would be the current one.
+        later = self._timelines[self._timelines.index(current) :]
+        cluster_ids = {item.cluster_id for item in later if item.cluster == current.cluster} - {self._live_id}
         return current.cluster_id != self._live_id and any(
-            restore.may_switch_after(self._holdings.last_time(current).replace(microsecond=0))
+            restore.cluster_id in cluster_ids
+            and restore.may_switch_after(self._holdings.last_time(current).replace(microsecond=0))
             and not any(f"{restore.request}/abandoned" in manifest.history for manifest in manifests)
-            and self._point_of(restore.backup, restore.revision or revisions.get(restore.backup, 0)) != expected
-            for restore in filter(None, (PlannedRestore.parse(manifest.planned_restore) for manifest in manifests))
+            and self._point_of(restore.source, restore.revision or revisions.get(restore.source, 0)) != expected
+            for restore in self._world.bucket.announcements()
         )
 
     def _may_be_held(self, current: Timeline, expected: Point) -> bool:

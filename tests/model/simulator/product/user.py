@@ -341,14 +341,14 @@ class User:
             self._ledger.key_restores[raw["metadata"]["uid"]] = (self._world.now, keys)
             self.edit("EtcdKeyRestore", name, confirm=raw["status"]["preview"]["id"])
 
-    def restore_foreign_data(self, name: str, *, keys: int, is_import: bool) -> None:
+    def restore_foreign_data(self, name: str, *, keys: int, is_import: bool, **fields: Any) -> None:
         """Restore a snapshot file, or a backup of an etcd cluster in another Kubernetes cluster."""
         entries = tuple(f"put /{name}/{number}" for number in range(keys))
         content = Backup(entries, revision=keys + 1, version="3.5", cluster_id="" if is_import else "f0f0")
         stored = self._world.kubernetes.backups
         (stored.files if is_import else stored.by_name)[name] = content
         reference = {"snapshot": {"path": name}} if is_import else {"name": name}
-        self.restore(name, {"store": STORE, **reference})
+        self.restore(name, {"store": STORE, **reference}, **fields)
 
     def rebuild(self, cluster: str, source: Manifest | None) -> None:
         """Create a deleted cluster again, with its last spec and with `source` as `spec.bootstrap.from`."""

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.planned_restore import PlannedRestore
+from etcd_operator.core.backup.restore_history import cluster_id_before_restore
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -410,26 +411,74 @@ def test_unrelated_cluster_with_the_same_revisions_does_not_hide_a_route() -> No
 # --- A restore that no backup has followed
 
 
+def announced(cluster_id: str = "a1", minute: int = 89, cluster: str = "ns/a", **fields: Any) -> Announcement:
+    announcement = Announcement(
+        request="back-0123abcd",
+        cluster=cluster_digest(cluster),
+        cluster_id=cluster_id,
+        requested_at=at(minute),
+        expires_at=at(minute + 31),
+        **fields,
+    )
+    assert Announcement.parse(announcement.name) == announcement
+    return announcement
+
+
 @pytest.mark.parametrize("was_recovered", [False, True])
 def test_planned_rollback_offers_the_data_that_the_restore_replaced(was_recovered: bool) -> None:
     history = forked("a1", 200, "c1", 95, replaced="a1")
     restored = backup("c1", 96, 9000, history=history)
     if was_recovered:
         history += forked("c1", None, "c2", 97, replaced="c1")
-    planned = PlannedRestore(request="back-0123abcd/rollback", backup="", revision=0, expires_at=at(120))
-    fields: dict[str, Any] = {"history": history, "safety_snapshot": True, "planned_restore": str(planned)}
-    snapshot = backup("c2" if was_recovered else "c1", 98, 9900, **fields)
-    assert candidates(catalog(*PRODUCTION, restored, snapshot)) == [(name_at(60), 300), (name_at(98), 9900)]
+    last_id = "c2" if was_recovered else "c1"
+    rollback = announced(last_id, 98, is_rollback=True, source=cluster_id_before_restore(last_id, history))
+    snapshot = backup(last_id, 98, 9900, history=history, safety_snapshot=True)
+    assert candidates(catalog(*PRODUCTION, restored, snapshot, rollback)) == [(name_at(60), 300), (name_at(98), 9900)]
 
 
-def safety_snapshot(source: str = name_at(0), revision: int = 150) -> StoredBackup:
-    planned = PlannedRestore(request="back-0123abcd", backup=source, revision=revision, expires_at=at(120))
-    return backup("a1", 90, 300, safety_snapshot=True, planned_restore=str(planned))
+def test_rollback_leads_to_the_last_of_several_replaced_timelines() -> None:
+    history = forked("a1", 200, "f1", 95, replaced="a1") + forked("a1", None, "b1", 96, replaced="f1")
+    assert cluster_id_before_restore("c1", history + forked("a1", 100, "c1", 97, replaced="b1")) == "b1"
 
 
-def test_invalid_plan_does_not_hide_an_earlier_one() -> None:
-    later = backup("a1", 91, 300, safety_snapshot=True, planned_restore="?")
-    assert "A restore began" in refusal(catalog(*PRODUCTION, safety_snapshot(), later)).message
+def test_writes_after_a_rollback_without_a_snapshot_hide_no_candidate() -> None:
+    restored = backup("c1", 96, 9000, history=forked("a1", 200, "c1", 95, replaced="a1"))
+    rollback = announced("c1", 98, is_rollback=True, source="a1")
+    stored = catalog(*PRODUCTION, restored, rollback, segments("c2", 9901, 9905, 100, 101))
+    assert candidates(stored) == [(name_at(60), 300), (name_at(96), 9000)]
+
+
+def safety_snapshot(source: str = name_at(0), revision: int = 150) -> tuple[StoredBackup, Announcement]:
+    return backup("a1", 90, 300, safety_snapshot=True), announced(source=source, revision=revision)
+
+
+def test_restore_of_the_latest_point_does_not_hide_an_earlier_import() -> None:
+    later = announced("c1", 95, source=name_at(60), revision=300)
+    assert "A restore began" in refusal(catalog(*PRODUCTION, announced(), later)).message
+
+
+def test_restore_into_a_cluster_that_was_created_again_needs_a_choice() -> None:
+    stored = catalog(*PRODUCTION, announced("e1", 95, source=name_at(0)))
+    assert candidates(stored) == [(name_at(0), 100), (name_at(60), 300)]
+    assert point(stored, query("e1")) == (name_at(60), 300)  # That cluster has not switched.
+
+
+@pytest.mark.parametrize("announcement", [announced("d1", 80), announced("d1", 95, "ns/copy")], ids=["drill", "copy"])
+def test_restore_of_another_cluster_needs_no_choice(announcement: Announcement) -> None:
+    assert point(catalog(*PRODUCTION, announcement)) == (name_at(60), 300)
+
+
+def test_backup_from_a_node_whose_clock_is_behind_shows_the_outcome() -> None:
+    restored = backup("c1", 85, 9000, history=forked("a1", 150, "c1", 92, replaced="a1"))
+    assert point(catalog(*PRODUCTION, announced(), restored)) == (name_at(85), 9000)
+
+
+def test_longest_announcement_fits_on_a_volume() -> None:
+    announcement = replace(announced("f" * 16, is_rollback=True, revision=2**63 - 1), request="r" * 51)
+    for length in (80, 253):
+        name = replace(announcement, source="b" * length).name
+        assert Announcement.parse(name)
+        assert len(f"..{name}.01234567.partial") <= 255
 
 
 @pytest.mark.parametrize("cluster_id", ["", "e1"], ids=["lost", "created again"])
@@ -441,39 +490,39 @@ def test_invalid_plan_does_not_hide_an_earlier_one() -> None:
 def test_data_that_a_restore_may_have_replaced_needs_a_choice(
     cluster_id: str, during_staging: list[Any], latest: tuple[int, int]
 ) -> None:
-    stored = catalog(*PRODUCTION, safety_snapshot(), *during_staging)
+    stored = catalog(*PRODUCTION, *safety_snapshot(), *during_staging)
     assert candidates(stored, query(cluster_id)) == [(name_at(0), 150), (name_at(latest[0]), latest[1])]
 
 
 def test_writes_without_a_base_hide_no_other_candidate() -> None:
     recorded = segments("c1", 9001, 9005, 100, 101)
-    assert candidates(catalog(*PRODUCTION, safety_snapshot(), recorded)) == [(name_at(0), 150), (name_at(90), 300)]
+    assert candidates(catalog(*PRODUCTION, *safety_snapshot(), recorded)) == [(name_at(0), 150), (name_at(90), 300)]
     assert candidates(catalog(*WIPED, recorded)) == [(name_at(0), 100), (name_at(60), 200)]
-    only_snapshot = catalog(safety_snapshot(), recorded)
+    only_snapshot = catalog(*safety_snapshot(), recorded)
     assert candidates(only_snapshot) == [(name_at(90), 300)]
     assert "writes of cluster ID c1" in refusal(only_snapshot).message
 
 
 def test_time_of_a_restore_in_the_middle_of_the_recording_is_not_given_as_exact() -> None:
-    message = refusal(catalog(*PRODUCTION, safety_snapshot())).message
+    message = refusal(catalog(*PRODUCTION, *safety_snapshot())).message
     assert re.findall(r"until (at least )?20", message) == ["at least ", ""]
 
 
 def test_safety_snapshot_among_several_histories_is_labeled() -> None:
-    assert refusal(catalog(*PRODUCTION, safety_snapshot(), *DRILL)).message.count("safety snapshot") == 1
+    assert refusal(catalog(*PRODUCTION, *safety_snapshot(), *DRILL)).message.count("safety snapshot") == 1
 
 
 def test_restore_of_a_named_backup_is_offered_again() -> None:
-    assert candidates(catalog(*PRODUCTION, safety_snapshot(name_at(0), 0)))[0] == (name_at(0), 100)
+    assert candidates(catalog(*PRODUCTION, *safety_snapshot(name_at(0), 0)))[0] == (name_at(0), 100)
 
 
 def test_restore_with_an_unknown_source_hides_no_held_backup() -> None:
-    stored = catalog(*PRODUCTION, safety_snapshot("", 0), backup("a1", 95, 310, keys=3))
+    stored = catalog(*PRODUCTION, *safety_snapshot("", 0), backup("a1", 95, 310, keys=3))
     assert candidates(stored) == [(name_at(60), 200), (name_at(95), 310)]
 
 
 def test_data_that_an_import_may_have_replaced_needs_a_choice() -> None:
-    assert candidates(catalog(*PRODUCTION, safety_snapshot("", 0))) == [(name_at(90), 300)]
+    assert candidates(catalog(*PRODUCTION, *safety_snapshot("", 0))) == [(name_at(90), 300)]
 
 
 @pytest.mark.parametrize(
@@ -487,11 +536,11 @@ def test_data_that_an_import_may_have_replaced_needs_a_choice() -> None:
     ids=["cluster exists", "failed", "expired", "completed"],
 )
 def test_restore_with_a_known_outcome_needs_no_choice(later: Any, cluster_id: str) -> None:
-    assert point(catalog(*PRODUCTION, safety_snapshot(), later), query(cluster_id))[1] == 310
+    assert point(catalog(*PRODUCTION, *safety_snapshot(), later), query(cluster_id))[1] == 310
 
 
 def test_restore_that_changed_nothing_needs_no_choice() -> None:
-    assert point(catalog(*PRODUCTION, safety_snapshot(name_at(60), 300)))[1] == 300
+    assert point(catalog(*PRODUCTION, *safety_snapshot(name_at(60), 300)))[1] == 300
 
 
 # --- Forks

@@ -2915,7 +2915,7 @@ spec:
                           maximum: 9007199254740992
                     startEmptyIfNoBackup:
                       description: |-
-                        Whether to start empty if the object store is readable and has no backup or segment, not even a damaged one.
+                        Whether to start empty if the object store is readable and has no trace of a backup or of a restore.
 
                         One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap.
                       type: boolean

@@ -16,6 +16,7 @@ from etcd_operator.controllers.migration.state import Observation
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.helper.status import has_finished, has_started
+from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import INHERITED_SETTINGS
 from etcd_operator.core.migration.reasons import MigrationReason
 from etcd_operator.core.problem import Problem, sentences
@@ -131,6 +132,9 @@ def _start_restore(observed: Observation) -> Plan | None:
     waiting = "Starting the pods that load the snapshot into the target."
     if observed.restore is None:
         return Plan(steps=(Create(manifest=observed.builder.restore(observed.attempt)),), waiting=waiting)
+    degraded = find_condition(observed.restore.status.conditions, "Degraded")
+    if observed.progress is None and degraded and degraded.status == "True":
+        return Plan(waiting=waiting, problem=Problem(reason=MigrationReason.RESTORE_FAILED, message=degraded.message))
     if observed.progress and observed.progress.error:
         message = sentences(observed.progress.error, _describe_unbound_claim(observed))
         return Plan(waiting=waiting, problem=Problem(reason=MigrationReason.RESTORE_FAILED, message=message))

@@ -12,6 +12,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent, snapshot
+from etcd_operator.controllers.restore.plan.announcement import announce
 from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
@@ -33,8 +34,9 @@ Rule = Callable[[Observation], Outcome]
 def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
     plan = _plan_end(observed) if observed.has_ended else _apply_rules(observed)
+    deletions = (step for pod in observed.obsolete_pods for step in delete_store_pod(pod))
     # The backup is marked first, because a restore is not evaluated again after it reports its failure.
-    return replace(plan, steps=(*observed.damage_marks, *delete_store_pod(observed.finished_search), *plan.steps))
+    return replace(plan, steps=(*observed.damage_marks, *deletions, *plan.steps))
 
 
 def _apply_rules(observed: Observation) -> Plan:
@@ -161,7 +163,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
     if observed.request and observed.request.rollback:
         return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
-        return snapshot.ensure_for_rollback(observed) or _submit_rollback(observed)
+        return snapshot.ensure_for_rollback(observed) or announce(observed) or _submit_rollback(observed)
     message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
     return Problem(reason=RestoreReason.CANCELED, message=message)
 
@@ -291,5 +293,6 @@ _RULES: tuple[Rule, ...] = (
     _check_identity,
     _record_source,
     snapshot.ensure_for_restore,
+    announce,
     _submit_request,
 )

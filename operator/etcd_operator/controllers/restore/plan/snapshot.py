@@ -8,13 +8,10 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.restore.state import Observation, stalled_since
-from etcd_operator.core.backup.planned_restore import PlannedRestore
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.names import PLANNED_RESTORE
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Plan
 
@@ -37,10 +34,10 @@ def ensure_for_restore(observed: Observation) -> Plan | Problem | None:
 
 
 def ensure_for_rollback(observed: Observation) -> Plan | Problem | None:
-    """Back up the writes since the restore. The snapshot also tells a later rebuild that a rollback was planned."""
+    """Back up the writes since the restore."""
     restore, cluster = observed.restore, observed.cluster
     assert cluster is not None
-    if not restore.spec.safety_snapshot or restore.is_for_migration or not _can_roll_back(observed, cluster):
+    if not restore.spec.safety_snapshot or restore.is_for_migration or not observed.can_roll_back:
         return None
     if observed.snapshot is None and _has_never_started(cluster):
         return None
@@ -51,15 +48,6 @@ def ensure_for_rollback(observed: Observation) -> Plan | Problem | None:
         )
         return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
     return _ensure_snapshot(observed)
-
-
-def _can_roll_back(observed: Observation, cluster: EtcdCluster) -> bool:
-    """Whether the request could replace data. Otherwise the EtcdCluster rejects it, or only cancels the restore."""
-    last = cluster.status.restore
-    is_superseded = last is not None and last.id != observed.id and last.cluster_id is not None
-    is_expired = observed.expires_at is not None and observed.expires_at <= observed.at
-    is_undone = request_key(observed.id, rollback=True) in observed.history
-    return observed.id in observed.history and not (is_superseded or is_expired or is_undone)
 
 
 def _has_never_started(cluster: EtcdCluster) -> bool:
@@ -138,19 +126,10 @@ def _create_snapshot(observed: Observation) -> Plan | Problem:
         message = sentences(cause, "Create that Secret again.", _SKIP_SNAPSHOT_HINT)
         return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=IDENTITY_POLL_SECONDS)
     manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
-    stores = observed.schedule_stores
+    stores = list(observed.schedule_stores.values()) if observed.restore.spec.rollback else []
     if stores and store_identity(source.location.store) not in map(store_identity, stores):
-        # A rebuild reads the schedule's store, and must find there that the restored data was given up.
+        # The source's store may be gone by now, such as the claim of an uploaded file.
         manifest["spec"]["store"] = stores[0].model_dump(by_alias=True, exclude_none=True, mode="json")
-    if observed.expires_at:
-        is_rollback = observed.restore.spec.rollback
-        planned = PlannedRestore(
-            request=request_key(observed.id, rollback=is_rollback),
-            backup="" if is_rollback else source.location.name or "",
-            revision=0 if is_rollback else source.revision or 0,
-            expires_at=observed.expires_at,
-        )
-        manifest["metadata"]["annotations"][PLANNED_RESTORE] = str(planned)
     create = Create(manifest=manifest, may_exist=True)
     return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
 

@@ -7,6 +7,7 @@ from itertools import takewhile
 
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.runs import Run
+from etcd_operator.controllers.schedule.plan.store_check import checked_catalog
 from etcd_operator.controllers.schedule.resources import (
     destination_digest,
     recorder_deployment,
@@ -157,19 +158,25 @@ def _needs_base(observed: Observation) -> bool:
 def _has_unstored_restore(observed: Observation) -> bool:
     """Whether an EtcdRestore has ended since the last backup. Only a backup takes its outcome to the store.
 
-    Until then, a rebuild would return to the data that it has replaced, or let a failed one from Git run after all.
+    Until then, a rebuild has to ask which data is wanted, and lets a failed restore from Git run after all.
     """
     history = observed.cluster.restore_history or ()
-    if observed.is_suspended or not observed.cluster.is_settled:
+    if observed.is_suspended or not observed.cluster.is_available or _may_be_drill(observed):
         return False
-    own_forks = forks(history)
-    is_copy = (
-        len(own_forks) == 1 and not own_forks[0].is_import and own_forks[0].parent not in former_cluster_ids(history)
-    )
-    if not observed.backups and (is_copy or not own_forks):
-        return False  # It may be a short drill. Its backup would make it look like the successor of the original.
     stored = (backup.contents.history for backup in observed.backups if backup.completed)
     return bool(set(request_entries(history)).difference(*stored))
+
+
+def _may_be_drill(observed: Observation) -> bool:
+    """Whether a first backup could make a short-lived copy look like the successor of an original in this store."""
+    if observed.backups:
+        return False
+    cluster, catalog = observed.known_cluster, checked_catalog(observed)
+    own_ids = {cluster.cluster_id, *former_cluster_ids(cluster.history)}
+    if catalog and all(head.cluster_id in own_ids for head in catalog.histories or ()):
+        return False
+    own_forks = forks(cluster.history)
+    return len(own_forks) <= 1 and not any(fork.is_import or fork.parent in own_ids for fork in own_forks)
 
 
 def next_base_time(observed: Observation) -> datetime | None:
