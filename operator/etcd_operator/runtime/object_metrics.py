@@ -91,7 +91,7 @@ RETENTION_PAUSED = Gauge(
 )
 RECORDER_LAG = Gauge(
     "recorder_lag_seconds",
-    "Age of the oldest write that the schedule's store may lack. Absent unless the schedule should be recording.",
+    "Age of the oldest write that may not be restorable. Absent unless the schedule should be recording.",
     BACKUP_TOO_OLD.labels,
 )
 LAST_GAP = Gauge(

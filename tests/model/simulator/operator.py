@@ -277,6 +277,8 @@ class Operator:
         self.kube.before_read = self._inject_bug
         self.watches = Watches(self._store, self.kube.cache)
         local_clock = Clock(now=lambda: self._clock() + self.clock_offset, monotonic=lambda: self._clock().timestamp())
+        #: The last exported lag in seconds, by the name of the cluster.
+        self.recorder_lags: dict[str, float | None] = {}
         self.context = make_context(
             self.kube,
             cache=self.kube.cache,
@@ -289,6 +291,7 @@ class Operator:
                 metrics=self._read_metrics,
                 is_dns_failing=self._is_dns_failing,
             ),
+            on_recorder_lag=lambda key, cluster, seconds: self.recorder_lags.update({cluster: seconds}),
             fetch_progress=self._fetch_progress,
             clock=local_clock.following(lambda: self.kube.server_time),
             new_id=self._next_id,

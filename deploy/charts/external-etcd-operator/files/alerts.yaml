@@ -236,9 +236,9 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The latest etcd writes are not in the backup store.
+      summary: The latest etcd writes may not be restorable.
       description: >-
-        A disaster would lose more than five minutes of writes.
+        A disaster could lose more than five minutes of writes.
         Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
 
   # A restart of the recorder leaves a gap of seconds.

@@ -37,7 +37,7 @@ from etcd_operator.controllers.schedule.plan.rules import (
 from etcd_operator.controllers.schedule.plan.runs import requeue_delay, run_not_started
 from etcd_operator.controllers.schedule.plan.store_check import failed_check, plan_store_check
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
-from etcd_operator.controllers.schedule.state.recording import should_record
+from etcd_operator.controllers.schedule.state.recording import is_recording_restorable, should_record
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
 from etcd_operator.core.backup.missing import set_presence
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
@@ -190,11 +190,11 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         return replace(observed, accepted=await read_acceptances(reader, namespace, cluster))
 
     def _measure_lag(self, memory: ScheduleMemory, observed: Observation) -> None:
-        """Export the recorder's lag. It keeps growing while the recorder does not respond."""
+        """Export the recorder's lag. It keeps growing while the recorder does not respond, or has no base."""
         now, report = self._clock.monotonic(), observed.recorder.report
         if not should_record(observed):
             memory.recorded_until = None
-        elif report and (report.idle or memory.recorded_until is None):
+        elif report and (is_recording_restorable(observed) or memory.recorded_until is None):
             memory.recorded_until = now - report.lag_seconds
         elif memory.recorded_until is None:
             memory.recorded_until = now

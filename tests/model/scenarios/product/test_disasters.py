@@ -673,6 +673,23 @@ def test_rebuild_asks_if_a_recovery_kept_a_write_that_was_never_recorded(world: 
     assert world.keys("a") == expected
 
 
+@pytest.mark.parametrize("cause", ["import", "compaction"])
+def test_lag_grows_while_the_recorded_writes_have_no_base(world: Simulation, cause: str) -> None:
+    start_production(world)
+    if cause == "import":
+        replace_data_without_a_backup(world, cause)
+    else:
+        world.jobs.are_backups_slow = True
+        world.faults.compact_behind_recorder("a")
+    world.recorders.hang = False
+    write_and_store(world)
+    world.run(20, seconds=20)
+    assert (world.operator.recorder_lags["a"] or 0) >= 400
+    world.jobs.are_backups_slow = False
+    world.run(20, seconds=20)
+    assert (world.operator.recorder_lags["a"] or 0) < 60
+
+
 # --- Objects vanish from the store
 
 

@@ -17,15 +17,15 @@ from etcd_operator.controllers.schedule.resources import (
 )
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import (
-    base_of,
     client_url,
     current_span,
+    reaches,
     restore_windows,
     should_record,
 )
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.restore_history import forks, former_cluster_ids, request_entries
-from etcd_operator.core.continuous.segments import Recording, Span
+from etcd_operator.core.continuous.segments import Span
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
@@ -206,13 +206,10 @@ def _extra_base_interval(observed: Observation) -> timedelta:
 
 def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> bool:
     """Whether a short replay from this backup reaches the present, and needs only the present keys."""
-    base, recording = base_of(observed, backup), observed.recorder.recording or Recording()
-    is_reachable = (
-        base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
-    )
     # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
-    is_recent = span.last_revision < min(MAX_REVISION_GROWTH * base.revision, base.revision + MAX_REPLAY_REVISIONS)
-    return is_reachable and is_recent and set(backup.recipients) == set(observed.schedule.spec.recipients)
+    is_recent = span.last_revision < min(MAX_REVISION_GROWTH * backup.revision, backup.revision + MAX_REPLAY_REVISIONS)
+    has_present_keys = set(backup.recipients) == set(observed.schedule.spec.recipients)
+    return is_recent and has_present_keys and reaches(observed, backup, span)
 
 
 def find_recording_problem(observed: Observation) -> Problem | None:

@@ -55,6 +55,18 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
     )
 
 
+def reaches(observed: Observation, backup: BackupRecord, span: Span) -> bool:
+    """Whether a replay from the backup reaches the end of the span."""
+    base, recording = base_of(observed, backup), observed.recorder.recording or Recording()
+    return base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
+
+
+def is_recording_restorable(observed: Observation) -> bool:
+    """Whether the recorder has reported the end of its recording, and a replay from some base reaches it."""
+    span = observed.recorder.report.idle if observed.recorder.report else None
+    return span is not None and any(reaches(observed, backup, span) for backup in reversed(observed.base_backups))
+
+
 def bases(observed: Observation) -> list[Base]:
     return [base_of(observed, backup) for backup in observed.base_backups]
 
