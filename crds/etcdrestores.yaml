@@ -82,7 +82,7 @@ spec:
                   description: |-
                     EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost.
+                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Writes to the restored data may not be restorable until the next backup is complete, even with continuous backup.
                   type: object
                   required:
                     - name

@@ -9046,7 +9046,8 @@ spec:
 
 
                   Its spec, names, Services, certificates and clients do not change. Writes made after the backup
-                  are lost.'
+                  are lost. Writes to the restored data may not be restorable until the next backup is complete,
+                  even with continuous backup.'
                 properties:
                   name:
                     description: Name of the object.

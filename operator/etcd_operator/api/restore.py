@@ -53,7 +53,8 @@ class EtcdRestoreSpec(ApiModel):
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost.
+    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Writes to
+    the restored data may not be restorable until the next backup is complete, even with continuous backup.
     """
     from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
     """Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is the latest. Immutable."""

@@ -14,6 +14,7 @@ from etcd_operator.api.source import Source
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.catalog.selection import Point
+from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.kube.names import OLD_DATA
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim
@@ -46,7 +47,7 @@ def of_data(cluster: EtcdCluster, source: Source, data: EtcdBackup | Point | Non
 
 
 def of_replacing_data(*, safety_snapshot: bool) -> list[str]:
-    return [_OUTAGE, _safety_snapshot(safety_snapshot)]
+    return [_OUTAGE, _safety_snapshot(safety_snapshot), FIRST_BACKUP_WARNING]
 
 
 def _of_backup(cluster: EtcdCluster, backup: EtcdBackup, now: datetime) -> list[str]:
@@ -129,6 +130,7 @@ def of_rollback(restore: EtcdRestore, now: datetime, *, safety_snapshot: bool) -
         if safety_snapshot
         else "No safety snapshot is taken. If you may need those writes, take a backup first.",
         _OUTAGE,
+        FIRST_BACKUP_WARNING,
     ]
 
 
@@ -147,7 +149,7 @@ def of_cutover(migration: EtcdMigration) -> list[str]:
         lines.append("All of its API servers restart at the same time to use this cluster.")
     else:
         lines.append("You must then move all clients to this cluster. The source still serves reads of outdated data.")
-    return [*lines, *(f"Warning: {finding.message}" for finding in status.warnings)]
+    return [*lines, FIRST_BACKUP_WARNING, *(f"Warning: {finding.message}" for finding in status.warnings)]
 
 
 def of_retirement(binding: ApiServerBinding) -> list[str]:
@@ -176,6 +178,7 @@ def of_recovery(
         lines.append("An unknown number of writes may be lost permanently.")
     if accept_data_loss:
         lines.append("Newer data on other members is discarded, because you passed --accept-data-loss.")
+    lines.append(FIRST_BACKUP_WARNING)
     lines.append("If the failed members can return with their data, wait for them instead. No writes are lost then.")
     return lines
 

@@ -7,6 +7,7 @@ from etcd_operator.controllers.migration.plan.record import lift_command
 from etcd_operator.controllers.migration.plan.steps import Plan
 from etcd_operator.controllers.migration.resources import attempt_name
 from etcd_operator.controllers.migration.state import Observation, deadline_of, has_other_alarm, may_be_fenced
+from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, find_condition, transition_events
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -61,6 +62,7 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
         case "ReadyForCutover":
             yield f"The checks passed. A cutover stops all writes for an estimated {status.estimated_downtime}."
             yield "Busy nodes and slow volumes extend this time."
+            yield FIRST_BACKUP_WARNING
             if observed.migration.spec.confirm not in (None, status.cutover_id):
                 yield "The value of spec.confirm is not that of status.cutoverID."
             yield f"Review status.warnings, then {_describe_confirmation(observed, status)}."

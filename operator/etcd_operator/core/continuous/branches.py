@@ -13,6 +13,9 @@ from etcd_operator.core.backup.restore_history import SOURCE_SUFFIX, Origin, for
 from etcd_operator.core.continuous.segments import Recording, cluster_id_of, timeline_of
 from etcd_operator.core.continuous.windows import Base
 
+#: Part of each request for consent to a fork. Whether the store will have its origin is known only afterward.
+FIRST_BACKUP_WARNING = "Afterward, new writes may not be restorable until the next backup is complete."
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Branch:

@@ -25,6 +25,7 @@ from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
 from etcd_operator.core.confirmation import earliest_confirmation, is_issued_for, new_confirmation_id
+from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.etcd.model import MemberReport
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
@@ -246,7 +247,7 @@ def _last_resort_advice(state: ClusterState) -> str | None:
     remaining = [voter for voter in voters if not missing_data_reason(state, voter)]
     is_ruled_out = state.membership.voter_count - (len(voters) - len(remaining)) < state.membership.quorum_size
     if best := max(survivors(state), key=_raft_index, default=None):
-        return _survivor_advice(state, best, is_quorum_ruled_out=is_ruled_out)
+        return f"{_survivor_advice(state, best, is_quorum_ruled_out=is_ruled_out)} {FIRST_BACKUP_WARNING}"
     if at_risk := describe_data_at_risk(state):
         return at_risk
     if voters and not remaining:
@@ -258,7 +259,7 @@ def _last_resort_advice(state: ClusterState) -> str | None:
     records = volume_records(state.observed)
     silent = [voter for voter in remaining if voter.name in records and not voter.has_problem(*_UNUSABLE_DATA_REASONS)]
     if silent and is_ruled_out:
-        return _silent_members_advice(state, silent)
+        return f"{_silent_members_advice(state, silent)} {FIRST_BACKUP_WARNING}"
     if len(remaining) < len(voters) and len(silent) >= state.membership.quorum_size:
         return (
             f"The quorum can return without a recovery if these members still have their data: {_names(silent)}. "
