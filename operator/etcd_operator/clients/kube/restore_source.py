@@ -13,13 +13,12 @@ from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule, EtcdBackupScheduleSpec
 from etcd_operator.api.source import Source
-from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.core.backup.damage import mark_damaged, shows_damage
-from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient, parse_identities
+from etcd_operator.core.backup.encryption import IdentitySecret, parse_identities
 from etcd_operator.core.backup.restorable import accepted_entries, not_found_problem, restore_source_of
 from etcd_operator.core.backup.restore_history import latest_acceptances
 from etcd_operator.core.backup.store_pod import StoreRun
@@ -128,26 +127,11 @@ async def read_identity(kube: Kube, namespace: str, decryption: Decryption | Non
     return IdentitySecret.of(name, parse_identities(map(b64decode, (secret.get("data") or {}).values())))
 
 
-async def find_schedule_stores(kube: Kube, namespace: str, cluster: str) -> dict[str, Store]:
-    """Return, by name, where the cluster's EtcdBackupSchedules write to. Those with continuous backup are first."""
+async def find_schedules(kube: Kube, namespace: str, cluster: str) -> dict[str, EtcdBackupScheduleSpec]:
+    """Return the specs of the cluster's EtcdBackupSchedules by name."""
 
-    def if_active(manifest: Manifest) -> tuple[str, EtcdBackupScheduleSpec] | None:
+    def if_own(manifest: Manifest) -> tuple[str, EtcdBackupScheduleSpec] | None:
         spec = EtcdBackupSchedule.model_validate(manifest).spec
-        # With an invalid recipient, nothing could be encrypted as that store requires.
-        is_active = not spec.suspend and not (spec.recipients and describe_invalid_recipient(spec.recipients))
-        return (manifest["metadata"]["name"], spec) if is_active and spec.cluster_ref.name == cluster else None
+        return (manifest["metadata"]["name"], spec) if spec.cluster_ref.name == cluster else None
 
-    schedules = await kube.scan(ETCDBACKUPSCHEDULES, namespace, if_active)
-    return {name: spec.store for name, spec in sorted(schedules, key=lambda item: not item[1].continuous.enabled)}
-
-
-async def find_schedule_recipients(kube: Kube, namespace: str, cluster: str) -> tuple[str, ...]:
-    """Return the public keys of the cluster's first EtcdBackupSchedule with valid encryption, or () if none has it."""
-
-    def recipients_of(manifest: Manifest) -> tuple[str, ...] | None:
-        spec = EtcdBackupSchedule.model_validate(manifest).spec
-        if spec.encryption is None or spec.cluster_ref.name != cluster:
-            return None
-        return None if describe_invalid_recipient(spec.encryption.recipients) else spec.encryption.recipients
-
-    return next(iter(await kube.scan(ETCDBACKUPSCHEDULES, namespace, recipients_of)), ())
+    return dict(await kube.scan(ETCDBACKUPSCHEDULES, namespace, if_own))

@@ -10,7 +10,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
-    find_schedule_recipients,
+    find_schedules,
     find_selection_pod,
     read_identity,
     resolve_restore_source,
@@ -18,6 +18,7 @@ from etcd_operator.clients.kube.restore_source import (
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.keyrestore.state import Observation, snapshot_name
+from etcd_operator.core.backup.safety_snapshot import schedule_recipients
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
@@ -52,6 +53,6 @@ async def _observe_unfinished(kube: Kube, runs: StoreRunReader, observed: Observ
     if restore.spec.mode == "Replace" and restore.spec.confirm:
         if snapshot := await kube.get(ETCDBACKUPS, namespace, snapshot_name(restore)):
             return replace(observed, snapshot=EtcdBackup.model_validate(snapshot))
-        recipients = await find_schedule_recipients(kube, namespace, cluster.metadata.name)
+        recipients = schedule_recipients((await find_schedules(kube, namespace, cluster.metadata.name)).values())
         return replace(observed, schedule_recipients=recipients)
     return observed

@@ -1,5 +1,6 @@
 """Reads an EtcdRestore and its dependencies from Kubernetes. Never contacts etcd or a backup store."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -10,8 +11,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES, PODS
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
-    find_schedule_recipients,
-    find_schedule_stores,
+    find_schedules,
     read_identity,
     resolve_restore_source,
 )
@@ -57,7 +57,7 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
     return replace(observed, announcements=announcements, obsolete_pods=obsolete_pods)
 
 
-async def _list_own_pods(kube: Kube, restore: EtcdRestore) -> list[Pod]:
+async def _list_own_pods(kube: Kube, restore: EtcdRestore) -> Sequence[Pod]:
     def if_owned(manifest: Manifest) -> Pod | None:
         pod = Pod(manifest)
         return pod if any(owner.get("uid") == restore.metadata.uid for owner in pod.owners) else None
@@ -87,10 +87,7 @@ async def _with_dependencies(kube: Kube, runs: StoreRunReader, observed: Observa
     if restore.spec.rollback and (earlier := restore.status.safety_snapshot):
         observed = replace(observed, earlier_snapshot=await _read_backup(kube, namespace, earlier))
     snapshot = await _read_backup(kube, namespace, observed.snapshot_name)
-    if snapshot is None and restore.spec.safety_snapshot:
-        recipients = await find_schedule_recipients(kube, namespace, observed.cluster_name)
-        observed = replace(observed, schedule_recipients=recipients)
-    observed = replace(observed, schedule_stores=await find_schedule_stores(kube, namespace, observed.cluster_name))
+    observed = replace(observed, schedules=await find_schedules(kube, namespace, observed.cluster_name))
     return replace(observed, snapshot=snapshot, blocking_restore=await _find_blocking_restore(kube, observed))
 
 

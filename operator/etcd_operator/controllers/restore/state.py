@@ -12,7 +12,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
-from etcd_operator.api.store import Store
+from etcd_operator.api.schedule import EtcdBackupScheduleSpec
 from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, lifetime_of
@@ -23,6 +23,7 @@ from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import FINISHED_REQUEST, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
+from etcd_operator.core.rejections import Rejections
 from etcd_operator.core.steps import SetStatus
 
 #: After this time in the phase Staging or RollingBack, the status says where to look for a delay.
@@ -56,10 +57,10 @@ class Observation:
     blocking_restore: str = ""
     #: The Secret in `spec.decryption`. It is read only until the restore is requested.
     identity: IdentitySecret | None = None
-    #: The public keys that an EtcdBackupSchedule of the cluster encrypts for. Read until the safety snapshot exists.
-    schedule_recipients: tuple[str, ...] = ()
-    #: See `find_schedule_stores`. Not read while the EtcdCluster has the request for the restore.
-    schedule_stores: Mapping[str, Store] = field(default_factory=dict)
+    #: The cluster's EtcdBackupSchedules by name. Not read while the EtcdCluster has the request for the restore.
+    schedules: Mapping[str, EtcdBackupScheduleSpec] = field(default_factory=dict)
+    #: The writes of earlier reconciles that the API server has rejected.
+    rejections: Rejections = field(default_factory=dict)
 
     @property
     def id(self) -> str:

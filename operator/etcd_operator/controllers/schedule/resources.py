@@ -18,7 +18,7 @@ from etcd_operator.core.backup.store_access import (
     with_etcd_client,
     with_mounted_credentials,
 )
-from etcd_operator.core.backup.store_pod import has_extra_containers, owned_metadata, store_container, store_pod_name
+from etcd_operator.core.backup.store_pod import may_have_egress_rules, owned_metadata, store_container, store_pod_name
 from etcd_operator.core.continuous.protocol import RecorderTask
 from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
 from etcd_operator.core.helper.progress import allow_progress_reads
@@ -159,14 +159,10 @@ def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, oper
     if schedule.spec.store.volume is None:
         egress.append(allow_object_store(cluster.network))
     egress += allow_dns()
-    spec = policy_spec(selector, ingress=ingress, egress=egress if may_have_egress_rules(schedule, cluster) else None)
+    has_egress = may_have_egress_rules(schedule.spec.helpers, cluster.network)
+    spec = policy_spec(selector, ingress=ingress, egress=egress if has_egress else None)
     metadata = {**_metadata(schedule, cluster), "name": recorder_policy_name(schedule)}
     return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
-
-
-def may_have_egress_rules(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> bool:
-    """Anyone who can create a schedule could otherwise add a container that escapes the namespace's egress rules."""
-    return bool(cluster.network.backups_to) or not has_extra_containers(schedule.spec.helpers)
 
 
 def _metadata(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> Manifest:

@@ -47,6 +47,11 @@ def has_extra_containers(settings: HelperSpec) -> bool:
     return bool(containers - {HELPER_CONTAINER} or pod.get("initContainers"))
 
 
+def may_have_egress_rules(settings: HelperSpec, network: NetworkSpec) -> bool:
+    """Anyone who can create a schedule could otherwise add a container that escapes the namespace's egress rules."""
+    return bool(network.backups_to) or not has_extra_containers(settings)
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StoreTask:
     """A run of the agent against a store.

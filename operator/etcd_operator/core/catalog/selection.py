@@ -344,14 +344,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     ancestry = timelines.ancestry(heads[0]) if heads else []
     point = _last_point(catalog, ancestry)
     if point is None:
-        others = [timeline for timeline in timelines.all if timeline.is_stored or timeline.has_safety_snapshot]
-        unsettled = _find_unsettled(catalog, timelines, others[-1] if others else None)
-        return _refuse(
-            ErrorCode.BACKUP_NOT_FOUND,
-            "The store has no usable backup of the cluster's latest data.",
-            _describe_unsettled(unsettled[-1]) if unsettled else "",
-            describe_histories(catalog, query, others) or _describe_unusable(catalog),
-        )
+        return _refuse_without_point(catalog, query, timelines)
     if gap := _find_gap(catalog, ancestry, point, now):
         message = sentences(gap.message, "This is the nearest restorable point.", _describe_point(point, query))
         return replace(gap, message=message)
@@ -371,6 +364,15 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             *(_describe_point(candidate, query) for candidate in candidates),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
+
+
+def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) -> Failed:
+    others = [timeline for timeline in timelines.all if timeline.is_stored or timeline.has_safety_snapshot]
+    cause, advice = "The store has no usable backup of the cluster's latest data.", _describe_unusable(catalog)
+    if unsettled := _find_unsettled(catalog, timelines, others[-1] if others else None):
+        cause = sentences(cause, _describe_unsettled(unsettled[-1]))
+        advice = "Use its source, which lacks any later writes. To start empty, use another prefix or path."
+    return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, describe_histories(catalog, query, others) or advice)
 
 
 def _lacks_base(catalog: Catalog, timelines: Timelines, head: Timeline) -> bool:
@@ -420,17 +422,19 @@ def _check_announcements(
         else:
             restored = replace(Candidate.of(source), is_time_exact=announcement.is_rollback or not source.needs_replay)
             alternatives = sentences(
-                "The first candidate is what it was restoring, and the second is what it was replacing. Choose one.",
+                "The first candidate is what it was restoring, and the second is the latest point here. Choose one.",
                 _describe_candidate(restored, query),
             )
         cause = _describe_unsettled(announcement)
+        if announcement.cluster_id != head.cluster_id:
+            cause += f" It ran on cluster ID {announcement.cluster_id}. If that was a drill, choose the last candidate."
         return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, alternatives, _describe_point(point, query))
     return None
 
 
 def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | None) -> list[Announcement]:
     """Return the announcements whose switch may have followed all that the cluster's last timeline has stored."""
-    cluster = cluster_digest(last.cluster if last else timelines.known.key)
+    clusters = {cluster_digest(timelines.known.key), cluster_digest(last.cluster if last else "")}
 
     def is_settled(announcement: Announcement) -> bool:
         histories = (item.history for item in catalog.manifests if item.cluster_id == announcement.cluster_id)
@@ -444,7 +448,7 @@ def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | Non
         # That is the outcome or something later. Or it is the original, and only a drill was restored.
         return timelines.has_existed_since(last, announcement.requested_at)
 
-    return [item for item in catalog.announcements if item.cluster == cluster and not is_settled(item)]
+    return [item for item in catalog.announcements if item.cluster in clusters and not is_settled(item)]
 
 
 def _find_announced_source(
@@ -477,8 +481,6 @@ def _describe_surprise(point: Point, head: Timeline) -> str:
 def _describe_unusable(catalog: Catalog) -> str:
     if unusable := [backup for backup in catalog.backups if backup.problem]:
         return f"Backup {unusable[-1].name} cannot be used. {unusable[-1].problem}"
-    if catalog.announcements:
-        return "Use the source of the last restore or migration. To start empty, use another prefix or path."
     return "Check its prefix or path, or use another source."
 
 

@@ -450,7 +450,7 @@ def test_rebuild_before_the_next_run_does_not_undo_a_restore(world: Simulation, 
 
 
 def rebuild_from_the_first_of_two_candidates(world: Simulation, kind: Kind) -> None:
-    """Lose everything while the schedule is suspended, expect a refusal, and choose the data that was planned."""
+    """Lose everything, resume the schedule, expect a refusal, and choose the data that was planned."""
     lose_everything(world)
     world.user.edit(*SCHEDULE, suspend=False)
     if kind == "EtcdRestore":
@@ -523,6 +523,29 @@ def test_rebuild_asks_if_a_switch_has_left_no_snapshot(world: Simulation, operat
     assert (world.keys("a") == restored) == has_source
     write_and_store(world)
     assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+
+
+def test_store_of_a_suspended_schedule_learns_of_an_import(world: Simulation) -> None:
+    start_production(world, is_recorded=False)
+    world.user.edit(*SCHEDULE, suspend=True)
+    replace_data_without_a_backup(world, "import")
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+
+
+def test_writes_that_a_restore_of_the_latest_point_has_undone_do_not_return(world: Simulation) -> None:
+    start_production(world)
+    expected = write_and_store(world)
+    world.kubernetes.nodes.unschedulable.add("a-0-restore")
+    world.user.restore("a-back", FROM_SCHEDULE, safetySnapshot=False)
+    world.run_until(lambda: world.phase("EtcdRestore", "a-back") == "Staging")
+    write_and_store(world, 5)
+    world.jobs.are_backups_slow = world.recorders.hang = True
+    world.kubernetes.end_faults()
+    world.run_until(lambda: world.is_ready("EtcdRestore", "a-back"))
+    world.faults.lose_all_objects()
+    world.jobs.are_backups_slow = world.recorders.hang = False
+    rebuild_from_the_first_of_two_candidates(world, "EtcdCluster")
+    assert world.keys("a") == expected
 
 
 def start_without_a_backup(world: Simulation, cluster: str = "a") -> None:
@@ -680,6 +703,7 @@ def test_lag_grows_while_the_recorded_writes_have_no_base(world: Simulation, cau
         replace_data_without_a_backup(world, cause)
     else:
         world.jobs.are_backups_slow = True
+        world.applications.add("a")
         world.faults.compact_behind_recorder("a")
     world.recorders.hang = False
     write_and_store(world)

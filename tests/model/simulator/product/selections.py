@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
+from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.continuous.windows import Target
 from model.simulator.product.downloads import Selection
 from model.simulator.product.timelines import Holdings, Point, Timeline
@@ -58,6 +59,8 @@ class SelectionCheck:
         actual = self._point_of(self._selected.backup, self._selected.revision)
         if not any(self._is_latest_of(timeline, actual) for timeline in (current, *self._successors(current))):
             return f"the latest point is {expected} for {current}, but {actual} was selected"
+        if actual and current.cluster_id != self._live_id and self._undoes_announced_restore(current, actual):
+            return f"{actual} was selected, although a restore has replaced it"
         forgotten = [item for item in self._timelines if item is not current and self._is_forgotten(item, current)]
         return f"{actual} was selected, although nobody gave up {forgotten}" if forgotten else ""
 
@@ -70,6 +73,19 @@ class SelectionCheck:
                 if is_wanted or self._holdings.has_data(timeline):
                     return timeline
         return None
+
+    def _since(self, current: Timeline) -> list[Timeline]:
+        """Return the current timeline, and the later ones of its cluster, of which the store has no data."""
+        later = self._timelines[self._timelines.index(current) :]
+        return [item for item in later if (item.site, item.cluster) == (current.site, current.cluster)]
+
+    def _undoes_announced_restore(self, current: Timeline, point: Point) -> bool:
+        """Whether the point has data that an announced restore has really replaced."""
+        is_announced = any(item.cluster_id == current.cluster_id for item in self._world.bucket.announcements())
+        successor = next((item for item in self._since(current) if item.replaced is current), None)
+        if not is_announced or successor is None or point.timeline is not current:
+            return False
+        return point.revision > dict(successor.ancestry()).get(current, 0)
 
     def _last_point(self, timeline: Timeline) -> Point | None:
         return self._holdings.last_point(timeline, self._only)
@@ -162,17 +178,23 @@ class SelectionCheck:
 
     def _was_lost_during_restore(self, current: Timeline, expected: Point) -> bool:
         """Whether the cluster is gone, and stored its last file while an EtcdRestore could still change its data."""
-        manifests = [backup.manifest for backup in self._holdings.backups(current)]
-        revisions = {manifest.name: manifest.revision for manifest in manifests}
-        # The store has no data of the later timelines, or else one of them would be the current one.
-        later = self._timelines[self._timelines.index(current) :]
-        cluster_ids = {item.cluster_id for item in later if item.cluster == current.cluster} - {self._live_id}
+        last_time = self._holdings.last_time(current).replace(microsecond=0)
+
+        def is_open(restore: Announcement, timeline: Timeline) -> bool:
+            histories = (backup.manifest.history for backup in self._holdings.backups(timeline))
+            source = self._world.bucket.backups.get(restore.source)
+            revision = restore.revision or (source.manifest.revision if source else 0)
+            return (
+                (restore.may_switch_after(last_time) if timeline is current else restore.requested_at > last_time)
+                and not any(f"{restore.request}/abandoned" in history for history in histories)
+                and self._point_of(restore.source, revision) != expected
+            )
+
         return current.cluster_id != self._live_id and any(
-            restore.cluster_id in cluster_ids
-            and restore.may_switch_after(self._holdings.last_time(current).replace(microsecond=0))
-            and not any(f"{restore.request}/abandoned" in manifest.history for manifest in manifests)
-            and self._point_of(restore.source, restore.revision or revisions.get(restore.source, 0)) != expected
+            is_open(restore, timeline)
+            for timeline in self._since(current)
             for restore in self._world.bucket.announcements()
+            if restore.cluster_id == timeline.cluster_id != self._live_id
         )
 
     def _may_be_held(self, current: Timeline, expected: Point) -> bool:

@@ -152,6 +152,40 @@ def test_hanging_announcement_is_explained_and_expires(world: World) -> None:
     assert not {"Pod", "NetworkPolicy"} & {kind for kind, _, _ in world.objects}
 
 
+def add_schedule(world: World, **fields: Any) -> None:
+    spec = {"clusterRef": {"name": "a"}, "schedule": "0 * * * *", "store": {"s3": {"bucket": "other"}}, **fields}
+    world.put({"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}, "spec": spec})
+    world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
+
+
+@pytest.mark.parametrize("has_sidecar", [False, True])
+def test_announcement_has_the_settings_of_the_schedule(world: World, has_sidecar: bool) -> None:
+    template: Manifest = {"nodeSelector": {"disk": "backups"}}
+    if has_sidecar:
+        template["containers"] = [{"name": "extra", "image": "extra:1"}]
+    add_schedule(world, helpers={"podTemplate": {"spec": template}})
+    world.announcer_report = None
+    world.settle()
+    (pod,) = (raw for (kind, _, _), raw in world.objects.items() if kind == "Pod")
+    assert pod["spec"]["nodeSelector"]["disk"] == "backups"
+    assert any(kind == "NetworkPolicy" for kind, _, _ in world.objects) != has_sidecar
+
+
+def test_rejected_announcement_is_waived_by_suspending(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def reject(manifest: Manifest) -> Manifest:
+        raise Forbidden(403, reason="Forbidden", message='serviceaccount "backups" not found')
+
+    add_schedule(world)
+    monkeypatch.setattr(world, "create", reject)
+    world.settle()
+    assert "spec.suspend to true in EtcdBackupSchedule s" in world.status()["message"]
+    assert world.request() is None
+    world.change("EtcdBackupSchedule", "s", {"spec": {"suspend": True}})
+    world.settle()
+    assert world.request()
+    assert any("not announced in s3://other/" in event for event in world.events)
+
+
 def test_finished_restore_needs_no_requests_and_never_changes(world: World) -> None:
     world.run_until_requested()
     world.progress("Completed")

@@ -460,12 +460,17 @@ def test_restore_of_the_latest_point_does_not_hide_an_earlier_import() -> None:
 def test_restore_into_a_cluster_that_was_created_again_needs_a_choice() -> None:
     stored = catalog(*PRODUCTION, announced("e1", 95, source=name_at(0)))
     assert candidates(stored) == [(name_at(0), 100), (name_at(60), 300)]
+    assert "If that was a drill" in refusal(stored).message
     assert point(stored, query("e1")) == (name_at(60), 300)  # That cluster has not switched.
 
 
 @pytest.mark.parametrize("announcement", [announced("d1", 80), announced("d1", 95, "ns/copy")], ids=["drill", "copy"])
 def test_restore_of_another_cluster_needs_no_choice(announcement: Announcement) -> None:
     assert point(catalog(*PRODUCTION, announcement)) == (name_at(60), 300)
+
+
+def test_import_into_a_renamed_cluster_needs_a_choice() -> None:
+    assert candidates(catalog(*PRODUCTION, announced("b1", 95, "ns/b")), query(key="ns/b")) == [(name_at(60), 300)]
 
 
 def test_backup_from_a_node_whose_clock_is_behind_shows_the_outcome() -> None:

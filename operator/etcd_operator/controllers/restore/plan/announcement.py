@@ -1,46 +1,52 @@
 """Announces a restore or rollback in each store from which a rebuild could get the data that it replaces.
 
-The request is submitted only after one pod for each store has written the file (`core.backup.announcement`).
+One pod for each store writes the file (`core.backup.announcement`), before the request is submitted. If that fails, the
+request waits, unless the user has shown that it should not depend on this store.
 """
 
+from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
 
-from etcd_operator.api.restore import MAX_RESTORE_LIFETIME, RestoreSource
+from etcd_operator.api.cluster.network import NetworkSpec
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.pods import HelperSpec
+from etcd_operator.api.restore import MAX_RESTORE_LIFETIME
 from etcd_operator.api.store import Store
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restore_history import cluster_id_before_restore
-from etcd_operator.core.backup.store_access import store_identity, store_url
-from etcd_operator.core.backup.store_pod import StoreRun, StoreTask, store_pod_name
+from etcd_operator.core.backup.store_access import backup_settings_problems, store_identity, store_url
+from etcd_operator.core.backup.store_pod import StoreRun, StoreTask, may_have_egress_rules, store_pod_name
 from etcd_operator.core.helper.protocol import Succeeded
-from etcd_operator.core.helper.settings import helper_settings
+from etcd_operator.core.helper.settings import helper_settings, layer_settings
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.rejections import write_of
 from etcd_operator.core.steps import Plan
 
-#: After this time, a pod without a result makes the restore Degraded. A store's client can retry for minutes.
+#: After this time, a pod without a result counts as failing. A store's client can retry for minutes.
 ANNOUNCEMENT_GRACE_PERIOD = timedelta(seconds=45)
+_RISK = "Until that store has a new backup, a rebuild from it can return the replaced data."
 
 
 def find_due_announcements(observed: Observation) -> list[StoreRun]:
-    """Describe the pods that must succeed before the request in the spec is submitted."""
-    cluster, source = observed.cluster, observed.restore.status.source
+    """Describe the pods that run before the request in the spec is submitted."""
+    cluster = observed.cluster
     if cluster is None or cluster.status.bootstrap is None or not _needs_announcement(observed):
         return []
-    runs = []
-    for store in _find_stores(observed):
-        announcement = _build_announcement(observed, cluster.status.bootstrap.cluster_id, source, store)
+    runs: dict[str, StoreRun] = {}
+    for store, settings, network in _find_stores(observed, cluster.spec):
         task = StoreTask(
             name=store_pod_name(observed.restore, digest({"store": store_identity(store)})[:8]),
             store=store,
-            arguments=("announce", announcement.name),
-            settings=helper_settings(cluster.spec),
-            network=cluster.spec.network,
+            arguments=("announce", _build_announcement(observed, cluster.status.bootstrap.cluster_id, store).name),
+            settings=settings,
+            network=network,
         )
-        runs.append(StoreRun(owner=observed.restore, task=task))
-    return runs
+        runs.setdefault(task.name, StoreRun(owner=observed.restore, task=task))
+    return list(runs.values())
 
 
 def _needs_announcement(observed: Observation) -> bool:
@@ -54,27 +60,20 @@ def _needs_announcement(observed: Observation) -> bool:
     return restore.status.source is not None and not (observed.request or observed.progress)
 
 
-def _find_stores(observed: Observation) -> list[Store]:
-    """Return the stores of the schedules, and that of the safety snapshot, where it would be the latest point."""
-    stores = [store for store in observed.schedule_stores.values() if not _restores_latest_of(observed, store)]
-    if observed.snapshot and observed.restore.spec.safety_snapshot:
-        stores.append(observed.snapshot.spec.store)
-    return list({store_identity(store): store for store in stores}.values())
+def _find_stores(
+    observed: Observation, cluster: EtcdClusterSpec
+) -> Iterator[tuple[Store, HelperSpec, NetworkSpec | None]]:
+    """Yield each store with the settings of the pods that write to it. Those most likely to work are first."""
+    if observed.snapshot and observed.snapshot.status.phase == "Completed":  # It would be its store's latest point.
+        yield observed.snapshot.spec.store, helper_settings(cluster), cluster.network
+    for spec in sorted(observed.schedules.values(), key=lambda spec: spec.suspend):
+        helpers = HelperSpec() if backup_settings_problems(spec.helpers, spec.store) else spec.helpers
+        network = cluster.network if may_have_egress_rules(helpers, cluster.network) else None
+        yield spec.store, layer_settings(helper_settings(cluster), helpers), network
 
 
-def _restores_latest_of(observed: Observation, store: Store) -> bool:
-    """Whether a rebuild from this store would get the same data. Such a restore needs no write access."""
-    spec, source = observed.restore.spec, observed.restore.status.source
-    if spec.rollback or source is None or not spec.from_.is_latest:
-        return False
-    is_own = spec.from_.schedule_ref is None or spec.from_.schedule_ref.name in observed.schedule_stores
-    return is_own and store_identity(source.location.store) == store_identity(store)
-
-
-def _build_announcement(
-    observed: Observation, cluster_id: str, source: RestoreSource | None, store: Store
-) -> Announcement:
-    # The expiry is recorded, whereas `requested_at` of a rollback can move with later edits.
+def _build_announcement(observed: Observation, cluster_id: str, store: Store) -> Announcement:
+    # The expiry is recorded, whereas `requested_at` of a rollback can move with later edits. A migration has none.
     lifetime = (observed.lifetime if observed.expires_at else MAX_RESTORE_LIFETIME).as_timedelta()
     expires_at = observed.expires_at or observed.requested_at + lifetime
     announcement = Announcement(
@@ -86,42 +85,76 @@ def _build_announcement(
     )
     if observed.restore.spec.rollback:
         return replace(announcement, is_rollback=True, source=cluster_id_before_restore(cluster_id, observed.history))
-    if source and source.location.name and store_identity(source.location.store) == store_identity(store):
+    source = observed.restore.status.source
+    if source and source.location.name and _is_same_store(source.location.store, store):
         return replace(announcement, source=source.location.name, revision=source.revision or 0)
     return announcement
 
 
 def announce(observed: Observation) -> Plan | None:
-    """Run the pods one at a time, so that they fit a quota. Return None once all have succeeded."""
-    run = next((run for run in observed.announcements if not isinstance(run.result, Succeeded)), None)
-    if run is None:
-        return None
+    """Run the pods one at a time, so that they fit a quota. Return None once the request may be submitted."""
     operation = "rollback" if observed.restore.spec.rollback else "restore"
-    state = f"Announcing the {operation} in {store_url(run.task.store)}, so that no rebuild from there undoes it."
-    progress, cause = run.describe_progress(observed.at), run.describe_problem(observed.at)
-    if not cause and not progress and run.pod and run.pod.age(observed.at) >= ANNOUNCEMENT_GRACE_PERIOD:
-        cause = f"Pod {run.task.name} has not finished. Check the store and the pod's node."
-    message = sentences(state, cause or progress, _describe_waiver(observed, run.task.store) if cause else None)
-    problem = Problem(
-        reason=RestoreReason.ANNOUNCING, message=message, transient=not cause, requeue_after=run.poll_seconds
+    for run in _unfinished_runs(observed):
+        cause, waiver = _describe_failure(observed, run), _describe_waiver(observed, run.task.store)
+        if cause and not waiver:
+            continue
+        state = f"Announcing the {operation} in {store_url(run.task.store)}, so that no rebuild from there undoes it."
+        message = sentences(state, cause, waiver) if cause else sentences(state, run.describe_progress(observed.at))
+        problem = Problem(
+            reason=RestoreReason.ANNOUNCING, message=message, transient=not cause, requeue_after=run.poll_seconds
+        )
+        steps = tuple(replace(step, reason=sentences(state, waiver)) for step in run.steps())
+        return Plan(steps=steps, problem=problem)
+    return None
+
+
+def describe_skipped_stores(observed: Observation) -> str:
+    """Warn of the stores that `announce` has given up on. Return "" if there are none."""
+    return " ".join(
+        sentences(f"It was not announced in {store_url(run.task.store)}.", _RISK, _describe_failure(observed, run))
+        for run in _unfinished_runs(observed)
     )
-    return Plan(steps=run.steps(), problem=problem)
+
+
+def _unfinished_runs(observed: Observation) -> list[StoreRun]:
+    return [run for run in observed.announcements if not isinstance(run.result, Succeeded)]
+
+
+def _describe_failure(observed: Observation, run: StoreRun) -> str:
+    for step in run.steps():
+        if rejection := observed.rejections.get(write_of("", step)):
+            return rejection.problem.message
+    if cause := run.describe_problem(observed.at):
+        return cause
+    if run.pod and run.pod.age(observed.at) >= ANNOUNCEMENT_GRACE_PERIOD:
+        return run.describe_progress(observed.at) or f"Pod {run.task.name} hangs. Check the store and the pod's node."
+    return ""
 
 
 def _describe_waiver(observed: Observation, store: Store) -> str:
-    """Say how to continue without this store, and what that risks."""
-    identity = store_identity(store)
+    """Say how to continue without this store, and what that risks. Return "" if the request does not depend on it."""
     changes = [
         f"spec.suspend to true in EtcdBackupSchedule {name}"
-        for name, other in observed.schedule_stores.items()
-        if store_identity(other) == identity
+        for name, spec in observed.schedules.items()
+        if _is_same_store(spec.store, store) and not spec.suspend and not _restores_latest_of(observed, store)
     ]
     reminder = "Resume the schedule afterward." if changes else None
     snapshot = observed.snapshot if observed.restore.spec.safety_snapshot else None
-    if snapshot and store_identity(snapshot.spec.store) == identity:
+    if snapshot and _is_same_store(snapshot.spec.store, store):
         changes.append("spec.safetySnapshot to false in this EtcdRestore")
-    return sentences(
-        f"To continue without this store, set {' and '.join(changes)}.",
-        "Until the store has a new backup, a rebuild from it then returns the replaced data.",
-        reminder,
-    )
+    if not changes:
+        return ""
+    return sentences(f"To continue without this store, set {' and '.join(changes)}.", _RISK, reminder)
+
+
+def _restores_latest_of(observed: Observation, store: Store) -> bool:
+    """Whether a rebuild gets the same data while the store accepts no writes. A read-only store is then enough."""
+    spec, source = observed.restore.spec, observed.restore.status.source
+    if spec.rollback or source is None or not spec.from_.is_latest:
+        return False
+    is_own = spec.from_.schedule_ref is None or spec.from_.schedule_ref.name in observed.schedules
+    return is_own and _is_same_store(source.location.store, store)
+
+
+def _is_same_store(first: Store, second: Store) -> bool:
+    return store_identity(first) == store_identity(second)

@@ -12,7 +12,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent, snapshot
-from etcd_operator.controllers.restore.plan.announcement import announce
+from etcd_operator.controllers.restore.plan.announcement import announce, describe_skipped_stores
 from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
 from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
@@ -21,6 +21,7 @@ from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for,
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
 from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.catalog.consent import with_consent
+from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.kube.conditions import Event, find_condition
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
@@ -171,7 +172,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
 def _submit_rollback(observed: Observation) -> Plan:
     request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
     message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
-    return Plan(steps=submit(observed, request, Event(type="Normal", reason="RollingBack", message=message)))
+    return Plan(steps=submit(observed, request, _submission_event(observed, "RollingBack", message)))
 
 
 def _check_rollback_rejected(observed: Observation) -> Outcome:
@@ -271,7 +272,13 @@ def _submit_request(observed: Observation) -> Outcome:
     message = f"Restoring backup {observed.source.location.stored_name} to EtcdCluster {observed.cluster_name}."
     if observed.restore.spec.safety_snapshot and observed.snapshot is None:
         message += " No safety snapshot was taken, because no member has data."
-    return Plan(steps=submit(observed, request, Event(type="Normal", reason="Restoring", message=message)))
+    return Plan(steps=submit(observed, request, _submission_event(observed, "Restoring", message)))
+
+
+def _submission_event(observed: Observation, reason: str, message: str) -> Event:
+    if skipped := describe_skipped_stores(observed):
+        return Event(type="Warning", reason=reason, message=sentences(message, skipped))
+    return Event(type="Normal", reason=reason, message=sentences(message, FIRST_BACKUP_WARNING))
 
 
 _RULES: tuple[Rule, ...] = (

@@ -9,8 +9,12 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.restore.state import Observation, stalled_since
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
-from etcd_operator.core.backup.store_access import store_identity
+from etcd_operator.core.backup.safety_snapshot import (
+    build_safety_snapshot,
+    rollback_store,
+    schedule_recipients,
+    snapshot_recipients,
+)
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Plan
@@ -120,16 +124,14 @@ def _create_snapshot(observed: Observation) -> Plan | Problem:
     assert isinstance(source, RestoreSource)
     # The Secret with the private keys may have been deleted since the restore.
     earlier = observed.earlier_snapshot.spec.recipients if observed.earlier_snapshot else ()
-    recipients = snapshot_recipients(observed.schedule_recipients or earlier, source, observed.identity)
+    schedules = observed.schedules.values()
+    recipients = snapshot_recipients(schedule_recipients(schedules) or earlier, source, observed.identity)
     if (decryption := observed.restore.spec.decryption) and not recipients:
         cause = f"Cannot encrypt the safety snapshot, because Secret {decryption.identity_ref.name} has no private key."
         message = sentences(cause, "Create that Secret again.", _SKIP_SNAPSHOT_HINT)
         return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=IDENTITY_POLL_SECONDS)
-    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients)
-    stores = list(observed.schedule_stores.values()) if observed.restore.spec.rollback else []
-    if stores and store_identity(source.location.store) not in map(store_identity, stores):
-        # The source's store may be gone by now, such as the claim of an uploaded file.
-        manifest["spec"]["store"] = stores[0].model_dump(by_alias=True, exclude_none=True, mode="json")
+    store = rollback_store(schedules, source.location.store) if observed.restore.spec.rollback else None
+    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients, store)
     create = Create(manifest=manifest, may_exist=True)
     return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
 

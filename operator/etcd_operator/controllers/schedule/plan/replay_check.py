@@ -6,11 +6,10 @@ The test has its own pod, so that it can neither delay nor fail a backup.
 from dataclasses import replace
 
 from etcd_operator.api.continuous import ReplayTest
-from etcd_operator.controllers.schedule.resources import may_have_egress_rules
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import base_of, should_record
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.store_pod import StoreRun, delete_store_pod
+from etcd_operator.core.backup.store_pod import StoreRun, delete_store_pod, may_have_egress_rules
 from etcd_operator.core.continuous.protocol import ReplayTestTask
 from etcd_operator.core.continuous.replay_pod import ReplayTestPod, replay_pod_name
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -45,7 +44,7 @@ def find_due_test(observed: Observation) -> StoreRun | None:
         name=replay_pod_name(schedule),
         store=schedule.spec.store,
         settings=layer_settings(helper_settings(cluster), schedule.spec.helpers),
-        network=cluster.network if may_have_egress_rules(schedule, cluster) else None,
+        network=cluster.network if may_have_egress_rules(schedule.spec.helpers, cluster.network) else None,
         test=ReplayTestTask(
             base=first.name, expected=second.name, etcd_version=observed.cluster.version or cluster.version
         ),

@@ -9,10 +9,9 @@ from dataclasses import replace
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.controllers.schedule.resources import may_have_egress_rules
 from etcd_operator.controllers.schedule.state.observation import Observation
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreTask, store_pod_name
+from etcd_operator.core.backup.store_pod import STORE_POD_POLL_SECONDS, StoreTask, may_have_egress_rules, store_pod_name
 from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import helper_settings, layer_settings
@@ -33,7 +32,7 @@ def store_check_task(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec) -> 
         store=spec.store,
         arguments=(*arguments, "--needs-deletion") if spec.retention else arguments,
         settings=layer_settings(helper_settings(cluster), spec.helpers),
-        network=cluster.network if may_have_egress_rules(schedule, cluster) else None,
+        network=cluster.network if may_have_egress_rules(schedule.spec.helpers, cluster.network) else None,
     )
 
 
