@@ -173,7 +173,7 @@ def test_announcement_has_the_settings_of_the_schedule(world: World, has_sidecar
 
 def test_rejected_announcement_is_waived_by_suspending(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     async def reject(manifest: Manifest) -> Manifest:
-        raise Forbidden(403, reason="Forbidden", message='serviceaccount "backups" not found')
+        raise Forbidden(status=403, reason="Forbidden", message='serviceaccount "backups" not found')
 
     add_schedule(world)
     monkeypatch.setattr(world, "create", reject)

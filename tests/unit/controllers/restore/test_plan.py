@@ -10,6 +10,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.schedule import EtcdBackupScheduleSpec
 from etcd_operator.controllers.restore.plan.consent import check_cluster_active, check_expiry, check_same_data
 from etcd_operator.controllers.restore.plan.rules import plan_restore
 from etcd_operator.controllers.restore.state import (
@@ -24,6 +25,7 @@ from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import FINISHED_REQUEST, RESTORE_SOURCE, Manifest
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Create, MergePatch, Plan
+from support.encryption import RECIPIENT
 from support.merge_patch import merged
 from support.restores import LONG_AGO, NOW, REQUEST_ID, SOURCE, cluster, restore_observation, safety_snapshot
 
@@ -507,21 +509,31 @@ def test_encrypted_backup_is_not_submitted_without_its_key(keys: tuple[str, ...]
     assert cause in str(plan.problem)
 
 
+ENCRYPTED_SCHEDULE = EtcdBackupScheduleSpec.model_validate(
+    {
+        "clusterRef": {"name": "a"},
+        "schedule": "0 * * * *",
+        "store": {"s3": {"bucket": "other"}},
+        "encryption": {"recipients": [RECIPIENT]},
+    }
+)
+
+
 @pytest.mark.parametrize(
     "changes",
     [
-        {"schedule_recipients": ("key",)},
-        {"identity": IdentitySecret("age", ("key",))},
+        {"schedules": {"s": ENCRYPTED_SCHEDULE}},
+        {"identity": IdentitySecret("age", (RECIPIENT,))},
         {
-            "identity": IdentitySecret("age", ("old", "key")),
-            "source": SOURCE.model_copy(update={"recipients": ("key",)}),
+            "identity": IdentitySecret("age", ("old", RECIPIENT)),
+            "source": SOURCE.model_copy(update={"recipients": (RECIPIENT,)}),
         },
     ],
 )
 def test_safety_snapshot_is_encrypted_like_the_other_backups(changes: dict[str, Any]) -> None:
     observed = restore_observation(cluster())
     assert "encryption" not in created(observed)["spec"]
-    assert created(replace(observed, **changes))["spec"]["encryption"] == {"recipients": ["key"]}
+    assert created(replace(observed, **changes))["spec"]["encryption"] == {"recipients": [RECIPIENT]}
 
 
 def test_safety_snapshot_names_a_source_whose_encryption_is_unknown() -> None:
