@@ -2254,7 +2254,10 @@ spec:
                   rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet, isSet)'
               suspend:
                 default: false
-                description: If true, no new backups start, and no revisions are recorded.
+                description: 'If true, no new backups start, and no revisions are recorded.
+
+
+                  A restore is still announced in the store, but continues if that fails.'
                 type: boolean
               timeZone:
                 default: UTC

@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from etcd_operator.core.backup.announcement import Announcement
+from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork, Origin
@@ -77,6 +77,20 @@ def catalog(*contents: StoredBackup | Span | HistoryMarker | Announcement) -> Ca
     return Catalog(
         backups=tuple(backups), announcements=announcements, recordings={"s": recording} if spans or files else {}
     )
+
+
+def announced(cluster_id: str = "a1", minute: int = 89, cluster: str = "ns/a", **fields: Any) -> Announcement:
+    """Return an announcement as a listing finds it. It expires 31 minutes after its request."""
+    announcement = Announcement(
+        request="back-0123abcd",
+        cluster=cluster_digest(cluster),
+        cluster_id=cluster_id,
+        requested_at=at(minute),
+        expires_at=at(minute + 31),
+        **fields,
+    )
+    assert Announcement.parse(announcement.name) == announcement
+    return announcement
 
 
 def forked(parent: str, revision: int | None, child: str, minute: int, *, replaced: str = "") -> tuple[str, ...]:

@@ -93,7 +93,10 @@ class EtcdBackupScheduleSpec(ApiModel):
     starting_deadline: _ScheduleDuration | None = None
     """Maximum delay after the scheduled time before a run is skipped. If omitted, there is no deadline."""
     suspend: bool = False
-    """If true, no new backups start, and no revisions are recorded."""
+    """If true, no new backups start, and no revisions are recorded.
+
+    A restore is still announced in the store, but continues if that fails.
+    """
     max_backup_age: _ScheduleDuration | None = None
     """Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.core.backup.announcement import Announcement, cluster_digest
+from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.restore_history import cluster_id_before_restore
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
@@ -18,6 +18,7 @@ from etcd_operator.core.helper.protocol import ErrorCode, Failed, parse_result
 from etcd_operator.core.kube.timestamps import timestamp
 from support.catalogs import (
     accepted,
+    announced,
     at,
     backup,
     catalog,
@@ -409,19 +410,6 @@ def test_unrelated_cluster_with_the_same_revisions_does_not_hide_a_route() -> No
 
 
 # --- A restore that no backup has followed
-
-
-def announced(cluster_id: str = "a1", minute: int = 89, cluster: str = "ns/a", **fields: Any) -> Announcement:
-    announcement = Announcement(
-        request="back-0123abcd",
-        cluster=cluster_digest(cluster),
-        cluster_id=cluster_id,
-        requested_at=at(minute),
-        expires_at=at(minute + 31),
-        **fields,
-    )
-    assert Announcement.parse(announcement.name) == announcement
-    return announcement
 
 
 @pytest.mark.parametrize("was_recovered", [False, True])

@@ -530,7 +530,10 @@ spec:
                         ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
-                  description: If true, no new backups start, and no revisions are recorded.
+                  description: |-
+                    If true, no new backups start, and no revisions are recorded.
+
+                    A restore is still announced in the store, but continues if that fails.
                   type: boolean
                   default: false
                 maxBackupAge:
