@@ -880,6 +880,10 @@ spec:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
+                              mayBeReplaced:
+                                description: Whether a restore or rollback was announced for this data, and the
+                                  store does not show its outcome.
+                                type: boolean
                         omittedHistories:
                           description: Number of earlier histories that are not listed.
                           type: integer
@@ -927,6 +931,10 @@ spec:
                               inherited:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
+                                type: boolean
+                              mayBeReplaced:
+                                description: Whether a restore or rollback was announced for this data, and the
+                                  store does not show its outcome.
                                 type: boolean
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.

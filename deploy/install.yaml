@@ -1426,6 +1426,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeReplaced:
+                              description: Whether a restore or rollback was announced for this data, and the store
+                                does not show its outcome.
+                              type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
                               type: boolean
@@ -1472,6 +1476,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeReplaced:
+                              description: Whether a restore or rollback was announced for this data, and the store
+                                does not show its outcome.
+                              type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
                               type: boolean
@@ -2410,6 +2418,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeReplaced:
+                              description: Whether a restore or rollback was announced for this data, and the store
+                                does not show its outcome.
+                              type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
                               type: boolean
@@ -2456,6 +2468,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeReplaced:
+                              description: Whether a restore or rollback was announced for this data, and the store
+                                does not show its outcome.
+                              type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
                               type: boolean

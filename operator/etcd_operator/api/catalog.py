@@ -27,6 +27,8 @@ class StoredPoint(ApiModel):
     """Whether the point includes writes that were recorded after the backup."""
     inherited: bool | None = None
     """Whether the history has stored nothing, so that the point is the one that it started with."""
+    may_be_replaced: bool | None = None
+    """Whether a restore or rollback was announced for this data, and the store does not show its outcome."""
 
 
 _Points = Annotated[tuple[StoredPoint, ...], Truncated(8), Field(json_schema_extra=ATOMIC)]

@@ -26,10 +26,8 @@ ManifestCache = dict[tuple[str, datetime], BackupManifest]
 
 async def read_catalog(store: BackupStore) -> Catalog:
     """Return the backups, segments and announcements. Other files are ignored. Raises `StoreError`."""
-    files = await store.list()
-    catalog = await read_backups(store, files, {})
-    announcements = sorted(filter(None, map(Announcement.parse, files)), key=lambda item: item.requested_at)
-    return replace(catalog, recordings=await read_recordings(store), announcements=tuple(announcements))
+    catalog = await read_backups(store, await store.list(), {})
+    return replace(catalog, recordings=await read_recordings(store))
 
 
 async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache: ManifestCache) -> Catalog:
@@ -44,7 +42,12 @@ async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache:
         batch = names[start : start + MAX_CONCURRENT_READS]
         backups += await asyncio.gather(*(_describe(store, name, files, name in data_times, cache) for name in batch))
     backups += [_without_manifest(name, data_times[name]) for name in data_times.keys() - names]
-    return Catalog(backups=tuple(sorted(filter(None, backups), key=_position)), has_unreadable_files=None in backups)
+    announcements = sorted(filter(None, map(Announcement.parse, files)), key=lambda item: item.requested_at)
+    return Catalog(
+        backups=tuple(sorted(filter(None, backups), key=_position)),
+        announcements=tuple(announcements),
+        has_unreadable_files=None in backups,
+    )
 
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:

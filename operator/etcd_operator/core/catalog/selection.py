@@ -7,7 +7,7 @@ data that this one lacks, `select` refuses, and names the candidates.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
@@ -102,6 +102,8 @@ class Candidate:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
         name, keys, is_safety_snapshot: Those of the base. `name` is "" if the history has no usable backup.
         is_time_exact: False for a revision in the middle of the recording, whose time only its segment shows.
+        may_be_replaced: A restore or rollback was announced for this data, and its outcome is unknown.
+        is_announced_source: It is what such a restore or rollback was returning to.
     """
 
     cluster_id: str
@@ -113,6 +115,8 @@ class Candidate:
     needs_replay: bool = False
     is_safety_snapshot: bool = False
     is_time_exact: bool = True
+    may_be_replaced: bool = False
+    is_announced_source: bool = False
 
     @classmethod
     def of(cls, point: Point) -> Self:
@@ -177,15 +181,22 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
 
 def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
     """Return the last point of a timeline."""
+    return _last_candidates(catalog, timelines, head)[-1]
+
+
+def _last_candidates(catalog: Catalog, timelines: Timelines, head: Timeline) -> list[Candidate]:
     point = _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None])
-    return Candidate.of(point) if point else Candidate(cluster_id=head.cluster_id, time=head.last_time)
+    if point is None:
+        return [Candidate(cluster_id=head.cluster_id, time=head.last_time)]
+    return _candidates_for(point, _find_replacement(catalog, timelines, head, point))
 
 
 def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]) -> str:
     """Describe the last point of each timeline, and how to restore it."""
-    timelines = Timelines.of(catalog, query.cluster)
-    candidates = [last_candidate(catalog, timelines, head) for head in heads[-MAX_CANDIDATES:]]
-    return describe_candidates(candidates, query, omitted=len(heads) - len(candidates))
+    timelines, shown = Timelines.of(catalog, query.cluster), heads[-MAX_CANDIDATES:]
+    candidates = [candidate for head in shown for candidate in _last_candidates(catalog, timelines, head)]
+    omitted = len(heads) - len(shown) + len(candidates[:-MAX_CANDIDATES])
+    return describe_candidates(candidates[-MAX_CANDIDATES:], query, omitted=omitted)
 
 
 def describe_candidates(candidates: Iterable[Candidate], query: Query, *, omitted: int = 0) -> str:
@@ -212,6 +223,10 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
     if candidate.is_safety_snapshot:
         facts += ", a safety snapshot"
     facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
+    if candidate.may_be_replaced:
+        facts += ", which a restore may have replaced"
+    if candidate.is_announced_source:
+        facts += ", which was being restored"
     if query.command:
         return f"{facts}: `{query.command} --from {candidate.name} --at {candidate.revision}`."
     return f"{facts}: from.name {candidate.name} and from.revision {candidate.revision}."
@@ -345,8 +360,10 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     point = _last_point(catalog, ancestry)
     if point is None:
         return _refuse_without_point(catalog, query, timelines)
+    replacement = _find_replacement(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
-        message = sentences(gap.message, "This is the nearest restorable point.", _describe_point(point, query))
+        offer = "Choose one." if replacement and replacement.source else "This is the nearest restorable point."
+        message = sentences(gap.message, offer, describe_candidates(_candidates_for(point, replacement), query))
         return replace(gap, message=message)
     if hidden := timelines.hidden_by(heads[0]):
         return _refuse(
@@ -354,8 +371,8 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             "The latest history has never had a key, but an earlier one has. Choose one.",
             describe_histories(catalog, query, [hidden, heads[0]]),
         )
-    if refusal := _check_announcements(catalog, query, timelines, heads[0], point):
-        return refusal
+    if replacement:
+        return _refuse_replaced(catalog, query, heads[0], point, replacement)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(
@@ -368,11 +385,12 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
 
 def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) -> Failed:
     others = [timeline for timeline in timelines.all if timeline.is_stored or timeline.has_safety_snapshot]
-    cause, advice = "The store has no usable backup of the cluster's latest data.", _describe_unusable(catalog)
+    cause = "The store has no usable backup of the cluster's latest data."
+    histories = describe_histories(catalog, query, others)
     if unsettled := _find_unsettled(catalog, timelines, others[-1] if others else None):
-        cause = sentences(cause, _describe_unsettled(unsettled[-1]))
         advice = "Use its source, which lacks any later writes. To start empty, use another prefix or path."
-    return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, describe_histories(catalog, query, others) or advice)
+        return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, _describe_unsettled(unsettled[-1]), advice, histories)
+    return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, histories or _describe_unusable(catalog))
 
 
 def _lacks_base(catalog: Catalog, timelines: Timelines, head: Timeline) -> bool:
@@ -404,32 +422,43 @@ def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
     )
 
 
-def _check_announcements(
-    catalog: Catalog, query: Query, timelines: Timelines, head: Timeline, point: Point
-) -> Failed | None:
-    """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
-    if head.cluster_id == query.cluster.cluster_id:
+class _Replacement(NamedTuple):
+    """A restore or rollback whose outcome is unknown. `source` is None unless the store has the data that it wanted."""
+
+    announcement: Announcement
+    source: Point | None
+
+
+def _find_replacement(catalog: Catalog, timelines: Timelines, head: Timeline, point: Point) -> _Replacement | None:
+    """Return the last restore or rollback that may have replaced the head's last point with other data."""
+    if head.cluster_id == timelines.known.cluster_id:
         return None
     for announcement in reversed(_find_unsettled(catalog, timelines, head)):
-        source = _find_announced_source(catalog, query, timelines, announcement)
-        if source is None:
-            alternatives = sentences(
-                "Its source is not available here. Restore that, or choose below.",
-                describe_candidates(find_held_backups(catalog, query.cluster)[1 - MAX_CANDIDATES :], query),
-            )
-        elif (source.cluster_id, source.revision) == (point.cluster_id, point.revision):
-            continue
-        else:
-            restored = replace(Candidate.of(source), is_time_exact=announcement.is_rollback or not source.needs_replay)
-            alternatives = sentences(
-                "The first candidate is what it was restoring, and the second is the latest point here. Choose one.",
-                _describe_candidate(restored, query),
-            )
-        cause = _describe_unsettled(announcement)
-        if announcement.cluster_id != head.cluster_id:
-            cause += f" It ran on cluster ID {announcement.cluster_id}. If that was a drill, choose the last candidate."
-        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, alternatives, _describe_point(point, query))
+        source = _find_announced_source(catalog, timelines, announcement)
+        if source is None or (source.cluster_id, source.revision) != (point.cluster_id, point.revision):
+            return _Replacement(announcement, source)
     return None
+
+
+def _candidates_for(point: Point, replacement: _Replacement | None) -> list[Candidate]:
+    """Return the point, after the data that may have replaced it."""
+    candidate = replace(Candidate.of(point), may_be_replaced=replacement is not None)
+    if replacement is None or replacement.source is None:
+        return [candidate]
+    is_time_exact = replacement.announcement.is_rollback or not replacement.source.needs_replay
+    return [replace(Candidate.of(replacement.source), is_time_exact=is_time_exact, is_announced_source=True), candidate]
+
+
+def _refuse_replaced(catalog: Catalog, query: Query, head: Timeline, point: Point, replacement: _Replacement) -> Failed:
+    """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
+    announcement, candidates = replacement.announcement, _candidates_for(point, replacement)
+    cause, advice = _describe_unsettled(announcement), "Choose one."
+    if announcement.cluster_id != head.cluster_id:
+        cause += f" It ran on cluster ID {announcement.cluster_id}. If that was a drill, choose the last candidate."
+    if replacement.source is None:
+        advice = "Its source is not available here. Restore that, or choose below."
+        candidates = [*find_held_backups(catalog, query.cluster), *candidates][-MAX_CANDIDATES:]
+    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, describe_candidates(candidates, query))
 
 
 def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | None) -> list[Announcement]:
@@ -437,27 +466,25 @@ def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | Non
     clusters = {cluster_digest(timelines.known.key), cluster_digest(last.cluster if last else "")}
 
     def is_settled(announcement: Announcement) -> bool:
-        histories = (item.history for item in catalog.manifests if item.cluster_id == announcement.cluster_id)
-        has_failed = any(announcement.request + ABANDONED_SUFFIX in history for history in histories)
-        if has_failed or announcement.cluster_id == timelines.known.cluster_id:
+        if announcement.cluster_id == timelines.known.cluster_id or (last and has_outlived(last, announcement)):
             return True
-        if last is None:
-            return False
-        if last.cluster_id == announcement.cluster_id:
-            return not announcement.may_switch_after(last.last_time)
+        histories = (item.history for item in catalog.manifests if item.cluster_id == announcement.cluster_id)
+        return any(announcement.request + ABANDONED_SUFFIX in history for history in histories)
+
+    def has_outlived(timeline: Timeline, announcement: Announcement) -> bool:
+        if timeline.cluster_id == announcement.cluster_id:
+            return not announcement.may_switch_after(timeline.last_time)
         # That is the outcome or something later. Or it is the original, and only a drill was restored.
-        return timelines.has_existed_since(last, announcement.requested_at)
+        return timelines.has_existed_since(timeline, announcement.requested_at)
 
     return [item for item in catalog.announcements if item.cluster in clusters and not is_settled(item)]
 
 
-def _find_announced_source(
-    catalog: Catalog, query: Query, timelines: Timelines, announcement: Announcement
-) -> Point | None:
+def _find_announced_source(catalog: Catalog, timelines: Timelines, announcement: Announcement) -> Point | None:
     if announcement.is_rollback:
         timeline = timelines.find(announcement.source)
         return _last_point(catalog, timelines.ancestry(timeline)) if timeline else None
-    named = replace(query, name=announcement.source, target=Target(revision=announcement.revision or None))
+    named = Query(name=announcement.source, target=Target(revision=announcement.revision or None))
     source = _select_named(catalog, named)
     return source if isinstance(source, Point) else None
 
@@ -465,8 +492,8 @@ def _find_announced_source(
 def _describe_unsettled(announcement: Announcement) -> str:
     request = f"{announcement.request}, requested at {timestamp(announcement.requested_at)}"
     return (
-        f"A {announcement.operation} began to replace the latest data ({request}), and no later backup shows its "
-        "outcome."
+        f"A {announcement.operation} began to replace the latest data ({request}), and the store does not show "
+        "whether it completed."
     )
 
 

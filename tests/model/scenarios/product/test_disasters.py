@@ -525,6 +525,18 @@ def test_rebuild_asks_if_a_switch_has_left_no_snapshot(world: Simulation, operat
     assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
 
 
+def test_schedule_of_an_empty_cluster_does_not_recommend_only_replaced_data(world: Simulation) -> None:
+    start_production(world, is_recorded=False)
+    write_and_store(world)
+    replace_data_without_a_backup(world, "older backup")
+    lose_everything(world)
+    world.jobs.are_backups_slow = False
+    start_empty(world)
+    message = world.status(*SCHEDULE)["message"]
+    assert "a restore may have replaced" in message
+    assert "--schedule a-auto --latest" in message
+
+
 def test_store_of_a_suspended_schedule_learns_of_an_import(world: Simulation) -> None:
     start_production(world, is_recorded=False)
     world.user.edit(*SCHEDULE, suspend=True)

@@ -457,6 +457,21 @@ def test_restore_of_another_cluster_needs_no_choice(announcement: Announcement) 
     assert point(catalog(*PRODUCTION, announcement)) == (name_at(60), 300)
 
 
+@pytest.mark.parametrize(
+    "obstacle", [backup("e1", 200, 50), segments("a1", 305, 310, 91, 92)], ids=["another history", "gap"]
+)
+def test_other_refusal_does_not_hide_an_announced_restore(obstacle: Any) -> None:
+    stored = catalog(*PRODUCTION, announced(source=name_at(0)), obstacle)
+    assert candidates(stored)[:2] == [(name_at(0), 100), (name_at(60), 300)]
+    assert refusal(stored).message.count("a restore may have replaced") == 1
+
+
+def test_empty_backup_is_not_the_only_advice_after_a_migration() -> None:
+    fork = markers(forked("f1", 50, "c1", 95, replaced="a1"))
+    stored = catalog(backup("a1", 0, 1, keys=0), announced(), *fork, segments("c1", 51, 60, 96, 97))
+    assert "Use its source" in refusal(stored).message
+
+
 def test_import_into_a_renamed_cluster_needs_a_choice() -> None:
     assert candidates(catalog(*PRODUCTION, announced("b1", 95, "ns/b")), query(key="ns/b")) == [(name_at(60), 300)]
 

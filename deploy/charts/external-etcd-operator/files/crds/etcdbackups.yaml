@@ -770,6 +770,10 @@ spec:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
+                              mayBeReplaced:
+                                description: Whether a restore or rollback was announced for this data, and the
+                                  store does not show its outcome.
+                                type: boolean
                         omittedHistories:
                           description: Number of earlier histories that are not listed.
                           type: integer
@@ -817,6 +821,10 @@ spec:
                               inherited:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
+                                type: boolean
+                              mayBeReplaced:
+                                description: Whether a restore or rollback was announced for this data, and the
+                                  store does not show its outcome.
                                 type: boolean
                 conditions:
                   description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot

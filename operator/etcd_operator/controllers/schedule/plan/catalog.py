@@ -79,9 +79,11 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     query = Query(command=schedule_restore_command(metadata.namespace, cluster, metadata.name))
     if pause.histories:
         amount = "another history" if len(pause.histories) == 1 else "other histories"
+        may_be_replaced = any(head.may_be_replaced for head in pause.histories)
         return sentences(
             f"Retention is paused, because the store has {amount} of EtcdCluster {cluster}. A restore of the latest "
             "data would not return what the cluster has now. If the cluster has lost its data, restore it.",
+            f"First run `{query.command} --latest` to see all candidates." if may_be_replaced else None,
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
         ) + _describe_acceptance(observed, max(head.last_time for head in pause.histories), has_writer=True)
     cause = (
