@@ -11,7 +11,7 @@ from typing import Any, NamedTuple, Self
 
 from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
@@ -195,8 +195,10 @@ def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]
     """Describe the last point of each timeline, and how to restore it."""
     timelines, shown = Timelines.of(catalog, query.cluster), heads[-MAX_CANDIDATES:]
     candidates = [candidate for head in shown for candidate in _last_candidates(catalog, timelines, head)]
-    omitted = len(heads) - len(shown) + len(candidates[:-MAX_CANDIDATES])
-    return describe_candidates(candidates[-MAX_CANDIDATES:], query, omitted=omitted)
+    candidates = list(dict.fromkeys(candidates))
+    if len(candidates) > MAX_CANDIDATES:
+        candidates = [candidate for candidate in candidates if not candidate.is_announced_source]
+    return describe_candidates(candidates, query, omitted=len(heads) - len(shown))
 
 
 def describe_candidates(candidates: Iterable[Candidate], query: Query, *, omitted: int = 0) -> str:
@@ -462,7 +464,7 @@ def _refuse_replaced(catalog: Catalog, query: Query, head: Timeline, point: Poin
 
 
 def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | None) -> list[Announcement]:
-    """Return the announcements whose switch may have followed all that the cluster's last timeline has stored."""
+    """Return the announcements whose switch may have followed all that the timeline has stored."""
     clusters = {cluster_digest(timelines.known.key), cluster_digest(last.cluster if last else "")}
 
     def is_settled(announcement: Announcement) -> bool:
@@ -475,9 +477,20 @@ def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | Non
         if timeline.cluster_id == announcement.cluster_id:
             return not announcement.may_switch_after(timeline.last_time)
         # That is the outcome or something later. Or it is the original, and only a drill was restored.
-        return timelines.has_existed_since(timeline, announcement.requested_at)
+        is_later = timelines.has_existed_since(timeline, announcement.requested_at)
+        return is_later or _concerns_another_head(timelines, announcement)
 
     return [item for item in catalog.announcements if item.cluster in clusters and not is_settled(item)]
+
+
+def _concerns_another_head(timelines: Timelines, announcement: Announcement) -> bool:
+    """Whether the announced data is a head itself, or is known to have given way to one."""
+    heads, announced = timelines.heads(), timelines.find(announcement.cluster_id)
+    if announced in heads:
+        return True
+    was_replaced = any(announcement.cluster_id in former_cluster_ids(item) for item in timelines.histories.values())
+    has_ended = was_replaced or (announced is not None and timelines.has_ended(announced))
+    return has_ended and any(timelines.has_existed_since(head, announcement.requested_at) for head in heads)
 
 
 def _find_announced_source(catalog: Catalog, timelines: Timelines, announcement: Announcement) -> Point | None:

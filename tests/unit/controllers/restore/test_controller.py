@@ -17,7 +17,7 @@ from etcd_operator.runtime.controller import Key, Result
 from support.fakes.api import Api
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
-from support.helpers import agent_result, status_with_sidecar
+from support.helpers import agent_error, agent_result, status_with_sidecar
 from support.restores import REQUEST_ID, manifest
 
 API_VERSION = "externaletcd.io/v1alpha1"
@@ -152,9 +152,9 @@ def test_hanging_announcement_is_explained_and_expires(world: World) -> None:
     assert not {"Pod", "NetworkPolicy"} & {kind for kind, _, _ in world.objects}
 
 
-def add_schedule(world: World, **fields: Any) -> None:
+def add_schedule(world: World, name: str = "s", **fields: Any) -> None:
     spec = {"clusterRef": {"name": "a"}, "schedule": "0 * * * *", "store": {"s3": {"bucket": "other"}}, **fields}
-    world.put({"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": "s"}, "spec": spec})
+    world.put({"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": name}, "spec": spec})
     world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
 
 
@@ -169,6 +169,18 @@ def test_announcement_has_the_settings_of_the_schedule(world: World, has_sidecar
     (pod,) = (raw for (kind, _, _), raw in world.objects.items() if kind == "Pod")
     assert pod["spec"]["nodeSelector"]["disk"] == "backups"
     assert any(kind == "NetworkPolicy" for kind, _, _ in world.objects) != has_sidecar
+
+
+def test_pod_for_a_waived_store_makes_room_for_the_next(world: World) -> None:
+    add_schedule(world)
+    add_schedule(world, "t", store={"s3": {"bucket": "second"}})
+    world.announcer_report = agent_error("The store is down.")
+    world.settle()
+    world.change("EtcdBackupSchedule", "s", {"spec": {"suspend": True}})
+    world.announcer_report = None
+    world.settle()
+    assert "s3://second/" in world.status()["message"]
+    assert [kind for kind, _, _ in world.objects].count("Pod") == 1
 
 
 def test_rejected_announcement_is_waived_by_suspending(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -472,6 +472,19 @@ def test_empty_backup_is_not_the_only_advice_after_a_migration() -> None:
     assert "Use its source" in refusal(stored).message
 
 
+def test_completed_restore_says_nothing_about_an_older_history() -> None:
+    restored = backup("c1", 220, 9000, history=forked("e1", 50, "c1", 215, replaced="e1"))
+    stored = catalog(*PRODUCTION, backup("e1", 200, 50), announced("e1", 210, source=name_at(200)), restored)
+    assert candidates(stored) == [(name_at(60), 300), (name_at(220), 9000)]
+    assert "may have replaced" not in refusal(stored).message
+
+
+@pytest.mark.parametrize("cluster_id", ["e1", "f1"], ids=["stored", "unknown"])
+def test_announced_source_displaces_no_history(cluster_id: str) -> None:
+    stored = catalog(*PRODUCTION, *DRILL, backup("e1", 200, 50), announced(cluster_id, 210, source=name_at(0)))
+    assert candidates(stored) == [(name_at(61), 9100), (name_at(60), 300), (name_at(200), 50)]
+
+
 def test_import_into_a_renamed_cluster_needs_a_choice() -> None:
     assert candidates(catalog(*PRODUCTION, announced("b1", 95, "ns/b")), query(key="ns/b")) == [(name_at(60), 300)]
 

@@ -38,10 +38,11 @@ def find_due_announcements(observed: Observation) -> list[StoreRun]:
         return []
     runs: dict[str, StoreRun] = {}
     for store, settings, network in _find_stores(observed, cluster.spec):
+        file = _build_announcement(observed, cluster.status.bootstrap.cluster_id, store).name
         task = StoreTask(
-            name=store_pod_name(observed.restore, digest({"store": store_identity(store)})[:8]),
+            name=store_pod_name(observed.restore, digest({"store": store_identity(store), "file": file})[:8]),
             store=store,
-            arguments=("announce", _build_announcement(observed, cluster.status.bootstrap.cluster_id, store).name),
+            arguments=("announce", file),
             settings=settings,
             network=network,
         )
@@ -94,7 +95,11 @@ def _build_announcement(observed: Observation, cluster_id: str, store: Store) ->
 def announce(observed: Observation) -> Plan | None:
     """Run the pods one at a time, so that they fit a quota. Return None once the request may be submitted."""
     operation = "rollback" if observed.restore.spec.rollback else "restore"
-    for run in _unfinished_runs(observed):
+    unfinished = _unfinished_runs(observed)
+    required = [run for run in unfinished if _describe_waiver(observed, run.task.store)]
+    # A pod that keeps failing would hold the quota. It gets another attempt after the required ones.
+    deletions = [step for run in unfinished if required and run not in required for step in run.cleanup_steps()]
+    for run in required or unfinished:
         cause, waiver = _describe_failure(observed, run), _describe_waiver(observed, run.task.store)
         if cause and not waiver:
             continue
@@ -104,14 +109,14 @@ def announce(observed: Observation) -> Plan | None:
             reason=RestoreReason.ANNOUNCING, message=message, transient=not cause, requeue_after=run.poll_seconds
         )
         steps = tuple(replace(step, reason=sentences(state, waiver)) for step in run.steps())
-        return Plan(steps=steps, problem=problem)
+        return Plan(steps=(*deletions, *steps), problem=problem)
     return None
 
 
 def describe_skipped_stores(observed: Observation) -> str:
     """Warn of the stores that `announce` has given up on. Return "" if there are none."""
     return " ".join(
-        sentences(f"It was not announced in {store_url(run.task.store)}.", _RISK, _describe_failure(observed, run))
+        sentences(f"It was not announced in {store_url(run.task.store)}.", _RISK, run.describe_problem(observed.at))
         for run in _unfinished_runs(observed)
     )
 
