@@ -116,7 +116,8 @@ def announce(observed: Observation) -> Plan | None:
 def describe_skipped_stores(observed: Observation) -> str:
     """Warn of the stores that `announce` has given up on. Return "" if there are none."""
     return " ".join(
-        sentences(f"It was not announced in {store_url(run.task.store)}.", _RISK, run.describe_problem(observed.at))
+        f"It was not announced in {store_url(run.task.store)}. {_RISK} "
+        f"The last status was: {_describe_failure(observed, run)}"
         for run in _unfinished_runs(observed)
     )
 
