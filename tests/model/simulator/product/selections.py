@@ -11,6 +11,7 @@ from datetime import timedelta
 
 from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.etcd.model import hex_id
 from model.simulator.product.downloads import Selection
 from model.simulator.product.timelines import Holdings, Point, Timeline
 from model.simulator.product.world import ProductWorld, cluster_of
@@ -54,10 +55,14 @@ class SelectionCheck:
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
             return ""
+        switched = self._unstarted_switch(current)
         if self._selected.refusal:
-            return self._find_missing_candidate(expected)
+            return self._find_missing_candidate(switched or expected)
         actual = self._point_of(self._selected.backup, self._selected.revision)
-        if not any(self._is_latest_of(timeline, actual) for timeline in (current, *self._successors(current))):
+        if switched and actual != switched:
+            return f"the members were switched to {switched}, but {actual} was selected"
+        is_latest = any(self._is_latest_of(timeline, actual) for timeline in (current, *self._successors(current)))
+        if not switched and not is_latest:
             return f"the latest point is {expected} for {current}, but {actual} was selected"
         if actual and current.cluster_id != self._live_id and self._undoes_announced_restore(current, actual):
             return f"{actual} was selected, although a restore has replaced it"
@@ -73,6 +78,21 @@ class SelectionCheck:
                 if is_wanted or self._holdings.has_data(timeline):
                     return timeline
         return None
+
+    def _unstarted_switch(self, current: Timeline) -> Point | None:
+        """Return the restorable data of the last cutover in the store, if its members were lost before they started."""
+        if current.cluster_id == self._live_id or not self._holdings.shows_replacement_of(current):
+            return None
+        started, sources = self._world.timelines.by_id, self._world.kubernetes.backups.sources
+        fork_times = {number: self._holdings.fork_time(current.cluster, hex_id(number)) for number in sources}
+        later = [(time, number) for number, time in fork_times.items() if time and time >= current.started_at]
+        if not later:
+            return None
+        _, number = max(later)
+        if hex_id(number) in started or sources[number].cluster_id not in started:
+            return None
+        point = Point(started[sources[number].cluster_id], sources[number].revision)
+        return point if self._holdings.bases_for(point, self._only) else None
 
     def _since(self, current: Timeline) -> list[Timeline]:
         """Return the current timeline, and the later ones of its cluster, of which the store has no data."""

@@ -119,6 +119,14 @@ class Holdings:
         """Whether anything in the store shows that the timeline has served, or was about to."""
         return bool(self.backups(timeline) or self._writes(timeline)) or self._has_marker(timeline, "source")
 
+    def shows_replacement_of(self, timeline: Timeline) -> bool:
+        return any(name.endswith(f"_{timeline.cluster_id}_replaced.history") for name in self._markers)
+
+    def fork_time(self, cluster: str, cluster_id: str) -> datetime | None:
+        """Return the time in the marker of the fork to this etcd cluster ID, or None if the store has none."""
+        matches = (re.search(rf"_{cluster}_[^_]+\.{cluster_id}\.(\d+)_source\.history", name) for name in self._markers)
+        return next((datetime.fromtimestamp(int(match[1]), UTC) for match in matches if match), None)
+
     def _has_marker(self, timeline: Timeline, kind: str) -> bool:
         child = rf"\.{timeline.cluster_id}\.\d+" if kind == "source" else rf"_{timeline.cluster_id}[.\d]+"
         return any(re.search(rf"{child}_{kind}\.history", name) for name in self._markers)
