@@ -327,9 +327,14 @@ def test_restore_that_misses_the_last_backup_causes_a_new_one(world: Simulation)
     lost = last_backup(world)
     lose_files(world, lost.data_name, manifest_name(lost.name))
     del world.kubernetes.backups.by_name[lost.name]
-    assert restore(world, {"backupRef": {"name": lost.name}}) == "Failed"
+    world.user.restore("a-back", {"backupRef": {"name": lost.name}})
+    world.run_until(lambda: world.status("EtcdRestore", "a-back").get("phase") == "Staging")
+    world.jobs.are_backups_slow = True  # The new backup starts as soon as the restore has failed.
+    world.settle()
+    assert world.phase("EtcdRestore", "a-back") == "Failed"
     assert not world.is_ready("EtcdBackup", lost.name)
     assert "lastBackup" not in world.status(*SCHEDULE)
+    world.jobs.are_backups_slow = False
     wait_for_listing(world)
     assert last_backup(world).name != lost.name
     assert world.is_ready(*SCHEDULE)
