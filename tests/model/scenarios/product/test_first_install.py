@@ -71,6 +71,19 @@ def test_first_install_starts_empty_and_each_rebuild_restores(world: Simulation,
     assert len(warnings(world)) == 1
 
 
+def test_members_that_waited_for_a_backup_have_not_lost_data(world: Simulation) -> None:
+    def check_status() -> None:
+        assert "DataMissing" not in str(world.status(*CLUSTER))
+
+    world.observers.append(check_status)
+    world.jobs.hang = True
+    apply_manifests(world)
+    world.run(15)
+    world.jobs.hang = False
+    world.run_until(lambda: world.is_ready(*CLUSTER))
+    assert not [event for event in world.operator.events if "DataMissing" in event]
+
+
 def test_rebuilds_keep_the_data_of_a_bound_api_server(world: Simulation) -> None:
     apply_manifests(world)
     world.settle()

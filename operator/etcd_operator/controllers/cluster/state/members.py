@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import (
 )
 from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.observation import UNAVAILABLE_NODE_STATES, Observation, Placement
-from etcd_operator.controllers.cluster.state.records.cluster import replaced_ids
+from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record, replaced_ids
 from etcd_operator.controllers.cluster.state.records.members import member_list
 from etcd_operator.controllers.cluster.state.records.volumes import volume_record
 from etcd_operator.core.etcd.errors import ErrorKind
@@ -392,6 +392,9 @@ def _find_problem(
         return problem
     if applied.awaits_backup:
         return None  # The member is meant to exit until the backup has been restored to its volume.
+    record = None if applied.bootstrapped else read_cluster_record(observed.stateful_set)
+    if record and record.bootstrap_id != applied.bootstrap_id:
+        return None  # The pod is from an abandoned bootstrap, which may have waited for a backup.
     if applied.member_record(name).joining and not (pod and pod.annotations.get(BOOTSTRAP_GUARD)):
         # A new member has no data yet. It logs the same error as one that lost its data if it reaches no peer.
         return _peers_unreachable(observed, f"The new member {name} has not reached the other members yet.")
