@@ -25,6 +25,7 @@ from etcd_operator.clients.kube.bindings import find_bindings
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.clients.kube.resources import (
     APISERVERBINDINGS,
+    ETCDBACKUPSCHEDULES,
     ETCDCLUSTERS,
     ETCDMIGRATIONS,
     ETCDRESTORES,
@@ -150,6 +151,7 @@ class Observer:
             observed = replace(observed, target_pods=tuple(map(Pod, pods)))
         if phase in CHECK_PHASES:
             observed = replace(observed, target_users=await self._find_target_users(migration, cluster))
+            observed = replace(observed, has_working_schedule=await self._has_working_schedule(migration))
         is_finished = phase in ("Completed", "Canceled") or (phase == "Switching" and migration.status.opened_at)
         count_keys = phase in CHECK_PHASES or (phase == "Canceling" and observed.copy_cluster_id is None)
         return observed if is_finished else await self._with_target(observed, count_keys=count_keys)
@@ -239,6 +241,15 @@ class Observer:
         users += [f"ApiServerBinding {item.namespace}/{item.name}" for item in configured]
         users += [f"unreadable ApiServerBindings in {item}" for item in bindings.oversized | bindings.forbidden]
         return tuple(sorted(users))
+
+    async def _has_working_schedule(self, migration: EtcdMigration) -> bool:
+        def name_if_working(raw: Manifest) -> str | None:
+            schedule = KubeObject(raw)
+            is_working = schedule.phase == "Active" and schedule.condition("Ready").status == "True"
+            is_of_target = schedule.spec["clusterRef"]["name"] == migration.spec.cluster_ref.name
+            return schedule.name if is_of_target and is_working and not schedule.is_terminating else None
+
+        return bool(await self._kube.scan(ETCDBACKUPSCHEDULES, migration.metadata.namespace, name_if_working))
 
     async def _with_source(self, observed: Observation) -> Observation:
         """Query the source if the namespace is being deleted. The pods must have been listed before."""

@@ -92,6 +92,8 @@ class Observation:
     name_conflicts: tuple[str, ...] = ()
     #: The bindings and other migrations that use the target, as "KIND NAME". Read only before the phase Copying.
     target_users: tuple[str, ...] = ()
+    #: Whether an EtcdBackupSchedule of the target is Ready and not suspended. Read only before the phase Copying.
+    has_working_schedule: bool = False
     #: Why an object could not be read, by "KIND NAME". The other fields show that object as missing. This is set only
     #: while a cutover can be canceled or is being canceled. In other phases, a failed read fails the reconcile.
     unreadable: Mapping[str, str] = field(default_factory=dict)

@@ -25,6 +25,7 @@ class MigrationReason(StrEnum):
     # Warnings
     HEALTH_PROBES = "HealthProbes"
     STALE_READS = "StaleReads"
+    TARGET_NOT_BACKED_UP = "TargetNotBackedUp"
     AUTHENTICATION_COPIED = "AuthenticationCopied"
     CLIENT_CERTIFICATE_REQUIRED = "ClientCertificateRequired"
     SIMPLE_TOKENS = "SimpleTokens"

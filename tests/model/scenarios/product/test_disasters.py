@@ -573,6 +573,25 @@ def confirm_cutover(world: Simulation) -> None:
     world.user.confirm_cutover()
 
 
+def test_migration_warns_unless_a_backup_will_follow_the_cutover(world: Simulation) -> None:
+    def has_warning() -> bool:
+        world.run(20, seconds=30)
+        status = world.status("EtcdMigration", MIGRATION)
+        assert status["phase"] == "ReadyForCutover"
+        return any(warning["reason"] == "TargetNotBackedUp" for warning in status["warnings"])
+
+    world.user.create_cluster(MIGRATION_TARGET)
+    world.user.create_migration()
+    assert has_warning()
+    world.bucket.set_state("unreachable")
+    world.user.schedule(MIGRATION_TARGET, 3, schedule="0 0 29 2 *")
+    assert has_warning()
+    world.bucket.set_state("up")
+    assert not has_warning()
+    world.user.edit("EtcdBackupSchedule", f"{MIGRATION_TARGET}-auto", suspend=True)
+    assert has_warning()
+
+
 @pytest.mark.parametrize("cluster", ["a", MIGRATION_TARGET], ids=["import", "migration"])
 def test_rebuild_does_not_start_empty_after_the_first_data_has_arrived(world: Simulation, cluster: str) -> None:
     start_without_a_backup(world, cluster)

@@ -175,6 +175,12 @@ def find_warnings(observed: Observation, cluster: EtcdCluster, facts: SourceFact
         f"their locks. After the cutover, move {clients} to the target, and then stop the source."
     )
     yield _problem(MigrationReason.STALE_READS, message)
+    if not observed.has_working_schedule:
+        message = (
+            f"EtcdCluster {cluster.metadata.name} has no EtcdBackupSchedule that is Active and Ready. Backups of the "
+            "source will lack all writes after the cutover. Create, repair or resume a schedule before the cutover."
+        )
+        yield _problem(MigrationReason.TARGET_NOT_BACKED_UP, message)
     yield from _find_login_warnings(cluster, facts)
     quota = cluster.spec.options.quota_backend_bytes
     if _QUOTA_WARNING_FRACTION * quota.bytes < facts.size_bytes < quota.bytes:
