@@ -2389,6 +2389,10 @@ spec:
               internal:
                 description: 'Working state of the operator. Do not use it: its fields can change in any release.'
                 properties:
+                  announcement:
+                    description: File with which that test has told the store about the cluster's spec.bootstrap.from.
+                    maxLength: 512
+                    type: string
                   catalog:
                     description: What that test found in the store. Omitted once a later backup has listed the store.
                     properties:
@@ -9065,7 +9069,7 @@ spec:
 
 
                   Its spec, names, Services, certificates and clients do not change. Writes made after the backup
-                  are lost. Writes to the restored data may not be restorable until the next backup is complete,
+                  are lost. Until the next backup is complete, a rebuild may lack new writes or return earlier data,
                   even with continuous backup.'
                 properties:
                   name:
@@ -9535,7 +9539,10 @@ spec:
                   rule: self == oldSelf
               rollback:
                 default: false
-                description: Set to true to return to the data that the cluster had before this restore.
+                description: 'Set to true to return to the data that the cluster had before this restore.
+
+
+                  Until the next backup is complete, a rebuild may lack new writes or return earlier data.'
                 type: boolean
               safetySnapshot:
                 default: true

@@ -53,8 +53,8 @@ class EtcdRestoreSpec(ApiModel):
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Writes to
-    the restored data may not be restorable until the next backup is complete, even with continuous backup.
+    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Until the
+    next backup is complete, a rebuild may lack new writes or return earlier data, even with continuous backup.
     """
     from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
     """Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is the latest. Immutable."""
@@ -73,7 +73,10 @@ class EtcdRestoreSpec(ApiModel):
     none of these exist, it is not encrypted.
     """
     rollback: bool = False
-    """Set to true to return to the data that the cluster had before this restore."""
+    """Set to true to return to the data that the cluster had before this restore.
+
+    Until the next backup is complete, a rebuild may lack new writes or return earlier data.
+    """
     expires_after: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_LIFETIME), "1h"), _IMMUTABLE] | None = (
         None
     )

@@ -139,6 +139,8 @@ class ScheduleInternal(ApiModel):
 
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
+    announcement: ShortText | None = None
+    """File with which that test has told the store about the cluster's spec.bootstrap.from."""
     catalog: CatalogSummary | None = None
     """What that test found in the store. Omitted once a later backup has listed the store."""
 

@@ -229,7 +229,7 @@ async def test_store_check_passes_and_leaves_nothing(store: BackupStore) -> None
 
 async def test_empty_announcement_can_be_repeated_and_is_listed(store: BackupStore) -> None:
     for _ in range(2):
-        await store.create(announced().name, b"")
+        await check(store, "test", needs_deletion=True, announcement=announced().name)
     assert (await read_catalog(store)).announcements == (announced(),)
 
 

@@ -6,13 +6,13 @@ The passage of time alone changes the status only when the user needs to know, s
 from datetime import timedelta
 
 from etcd_operator.api.base import Condition
-from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus, ScheduleInternal
+from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, find_pause
 from etcd_operator.controllers.schedule.plan.replay_check import last_test_result
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
-from etcd_operator.controllers.schedule.plan.store_check import checked_catalog, checked_store
+from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
@@ -72,7 +72,7 @@ def build_status(
         held_backups=_held_summaries(observed, pause) or None,
         restore_windows=windows or None,
         last_replay_test=last_test_result(observed),
-        internal=ScheduleInternal(checked_store=checked_store(observed), catalog=checked_catalog(observed)),
+        internal=store_check_record(observed),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )

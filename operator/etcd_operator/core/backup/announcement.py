@@ -2,6 +2,7 @@
 
 Until the next backup, the store may have no other trace of it, and a rebuild would return the replaced data.
 The name has all facts, so a file that a lifecycle rule has archived remains usable.
+A restore from `spec.bootstrap.from` is announced afterward, by each schedule of the cluster.
 """
 
 import hashlib
@@ -10,6 +11,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Self
 
+#: The `cluster_id` of a bootstrap, which cannot know the data of an earlier EtcdCluster with its name.
+UNKNOWN_CLUSTER_ID = "0"
 #: A switch that begins just before the expiry takes some time, and clocks differ.
 _SWITCH_TOLERANCE = timedelta(minutes=5)
 #: A file name on a volume has at most 255 bytes. The backups that the operator takes have shorter names than this.
@@ -34,7 +37,7 @@ class Announcement:
     Attributes:
         request: See `EtcdRestore.request_id`.
         cluster: See `cluster_digest`.
-        cluster_id: The etcd cluster ID of the data that it replaces.
+        cluster_id: The etcd cluster ID of the data that it replaces, or `UNKNOWN_CLUSTER_ID`.
         expires_at: No switch of the members begins after this time.
         source: For a restore, the backup that it starts from, or "" if that is not in this store. For a rollback, the
             etcd cluster ID of the data that it returns to.

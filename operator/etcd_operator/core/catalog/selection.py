@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple, Self
 
-from etcd_operator.core.backup.announcement import Announcement, cluster_digest
+from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
@@ -195,10 +195,15 @@ def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]
     """Describe the last point of each timeline, and how to restore it."""
     timelines, shown = Timelines.of(catalog, query.cluster), heads[-MAX_CANDIDATES:]
     candidates = [candidate for head in shown for candidate in _last_candidates(catalog, timelines, head)]
-    candidates = list(dict.fromkeys(candidates))
-    if len(candidates) > MAX_CANDIDATES:
-        candidates = [candidate for candidate in candidates if not candidate.is_announced_source]
-    return describe_candidates(candidates, query, omitted=len(heads) - len(shown))
+    last_points = {(item.name, item.revision) for item in candidates if not item.is_announced_source}
+    candidates = [
+        item
+        for item in dict.fromkeys(candidates)
+        if not (item.is_announced_source and (item.name, item.revision) in last_points)
+    ]
+    excess = [item for item in candidates if item.is_announced_source][: max(len(candidates) - MAX_CANDIDATES, 0)]
+    offered = (item for item in candidates if item not in excess)
+    return describe_candidates(offered, query, omitted=len(heads) - len(shown) + len(excess))
 
 
 def describe_candidates(candidates: Iterable[Candidate], query: Query, *, omitted: int = 0) -> str:
@@ -455,7 +460,9 @@ def _refuse_replaced(catalog: Catalog, query: Query, head: Timeline, point: Poin
     """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
     announcement, candidates = replacement.announcement, _candidates_for(point, replacement)
     cause, advice = _describe_unsettled(announcement), "Choose one."
-    if announcement.cluster_id != head.cluster_id:
+    if announcement.cluster_id == UNKNOWN_CLUSTER_ID:
+        cause += " If that was a drill, choose the last candidate."
+    elif announcement.cluster_id != head.cluster_id:
         cause += f" It ran on cluster ID {announcement.cluster_id}. If that was a drill, choose the last candidate."
     if replacement.source is None:
         advice = "Its source is not available here. Restore that, or choose below."
@@ -484,7 +491,10 @@ def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | Non
 
 
 def _concerns_another_head(timelines: Timelines, announcement: Announcement) -> bool:
-    """Whether the announced data is a head itself, or is known to have given way to one."""
+    """Whether the announced data is a head itself, or is known to have given way to one.
+
+    This only decides which of several heads is shown as possibly replaced.
+    """
     heads, announced = timelines.heads(), timelines.find(announcement.cluster_id)
     if announced in heads:
         return True
@@ -503,6 +513,9 @@ def _find_announced_source(catalog: Catalog, timelines: Timelines, announcement:
 
 
 def _describe_unsettled(announcement: Announcement) -> str:
+    if announcement.cluster_id == UNKNOWN_CLUSTER_ID:
+        time = timestamp(announcement.requested_at)
+        return f"The cluster was created from other data at {time}, and the store has no backup since then."
     request = f"{announcement.request}, requested at {timestamp(announcement.requested_at)}"
     return (
         f"A {announcement.operation} began to replace the latest data ({request}), and the store does not show "

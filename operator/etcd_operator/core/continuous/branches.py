@@ -14,7 +14,7 @@ from etcd_operator.core.continuous.segments import Recording, cluster_id_of, tim
 from etcd_operator.core.continuous.windows import Base
 
 #: Part of each request for consent to a fork. Whether the store will have its origin is known only afterward.
-FIRST_BACKUP_WARNING = "Afterward, new writes may not be restorable until the next backup is complete."
+FIRST_BACKUP_WARNING = "Until the next backup is complete, a rebuild may lack new writes or return earlier data."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

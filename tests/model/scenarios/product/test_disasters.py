@@ -525,6 +525,53 @@ def test_rebuild_asks_if_a_switch_has_left_no_snapshot(world: Simulation, operat
     assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
 
 
+@pytest.mark.parametrize("schedule", ["kept", "applied first", "applied later"])
+@pytest.mark.parametrize("data", ["older backup", "import", "foreign backup", "latest"])
+@pytest.mark.sampled(every=5)
+def test_rebuild_asks_if_the_cluster_was_created_from_other_data(world: Simulation, data: str, schedule: str) -> None:
+    start_production(world, is_recorded=False)
+    write_and_store(world)
+    source = {"store": STORE, "name": backups_of(world, cluster_id(world))[0]} if data != "latest" else FROM_STORE
+    if data in ("import", "foreign backup"):
+        source = world.user.provide_foreign_data("a-other", keys=9, is_import=data == "import")
+    world.jobs.are_backups_slow = True
+    if schedule == "kept":
+        world.user.delete(*CLUSTER)
+        world.settle()
+        world.user.delete_claims("a")
+    else:
+        world.faults.lose_all_objects()
+    world.run(5)
+    if schedule == "applied first":
+        world.user.apply_again(*SCHEDULE)
+    world.user.rebuild("a", source)
+    world.run_until(lambda: world.is_ready(*CLUSTER))
+    if schedule == "applied later":
+        world.user.apply_again(*SCHEDULE)
+    world.settle()
+    restored = world.keys("a")
+    world.faults.lose_all_objects()
+    world.jobs.are_backups_slow = False
+    candidates = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+    assert len(candidates) == {"latest": 0, "older backup": 2}.get(data, 1), world.describe()
+    if candidates:
+        assert request(world, "EtcdCluster", candidates[0]) == []
+    assert (world.keys("a") == restored) == (data in ("latest", "older backup"))
+    write_and_store(world)
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+
+
+@pytest.mark.slow
+def test_recovery_does_not_announce_the_bootstrap_again(world: Simulation) -> None:
+    start_production(world, members=3)
+    recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+    write_and_store(world)
+    announcements = world.bucket.announcements()
+    fork_without_a_base(world, "recovery")
+    world.settle()
+    assert world.bucket.announcements() == announcements
+
+
 def test_schedule_of_an_empty_cluster_does_not_recommend_only_replaced_data(world: Simulation) -> None:
     start_production(world, is_recorded=False)
     write_and_store(world)

@@ -203,7 +203,8 @@ class Jobs:
 
     async def _check_store(self, command: list[str], name: str) -> dict[str, Any]:
         options = dict(argument.partition("=")[::2] for argument in command)
-        await check(self._bucket, name, needs_deletion="--needs-deletion" in options)
+        announcement = options.get("--announce", "")
+        await check(self._bucket, name, needs_deletion="--needs-deletion" in options, announcement=announcement)
         return await summarize_store(self._bucket, options["--schedule"], options["--cluster"])
 
     async def _announce(self, name: str) -> None:

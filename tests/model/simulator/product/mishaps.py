@@ -9,8 +9,9 @@ from model.simulator.kubernetes import NODE_NAMES
 from model.simulator.operator import Fault
 from model.simulator.product.operations import Action, Scene, choose_backup, choose_place, have_stored_data
 from model.simulator.product.promises import READER
+from model.simulator.product.user import STORE
 from model.simulator.product.work_queue import WATCHED
-from model.simulator.product.world import TENANTS
+from model.simulator.product.world import TENANTS, cluster_of
 
 _CLOCK_OFFSETS = (timedelta(minutes=1), timedelta(minutes=-1), timedelta(hours=5), timedelta(days=-3))
 #: The kinds that refer to a cluster.
@@ -229,7 +230,7 @@ def _add_second_writer(scene: Scene) -> None:
     _run_other_site(scene, None)
 
 
-def _lose_all_objects(scene: Scene) -> None:
+def _lose_all_objects(scene: Scene, source: Manifest | None = None) -> None:
     """Apply the manifests again afterward, sometimes after a failover. The cluster may get a source in Git first."""
     world, user = scene.world, scene.world.user
     if world.source.fences and not world.ledger.has_migrated:
@@ -242,8 +243,8 @@ def _lose_all_objects(scene: Scene) -> None:
     world.run(2)
     if scene.chance(0.25):
         _run_other_site(scene, choose_place(scene))
-    if scene.chance():
-        user.rebuild(scene.cluster, choose_place(scene))
+    if source or scene.chance():
+        user.rebuild(scene.cluster, source or choose_place(scene))
     for tenant in tenants:
         user.sync_api_server(tenant)
     for kind, name in applied:
@@ -254,10 +255,11 @@ def _lose_all_objects(scene: Scene) -> None:
 
 
 def _lose_all_objects_twice(scene: Scene) -> None:
-    """The second loss comes before the first backup of the rebuilt cluster."""
+    """The second loss comes before the first backup of the rebuilt cluster, which can have started from an older one."""
     have_stored_data(scene)
     scene.world.jobs.are_backups_slow = True
-    _lose_all_objects(scene)
+    names = [name for name in scene.world.bucket.backups if cluster_of(name) == scene.cluster]
+    _lose_all_objects(scene, {"store": STORE, "name": names[0]} if names and scene.chance(0.4) else None)
     scene.world.run(25, seconds=3)
     _lose_all_objects(scene)
     scene.world.jobs.are_backups_slow = False

@@ -181,6 +181,7 @@ class SelectionCheck:
             or self._has_unrecorded_writes(current, expected)
             or self._is_empty_beside_data(current)
             or ("began to replace" in message and self._was_lost_during_restore(current, expected))
+            or ("created from other data" in message and self._was_lost_after_bootstrap(current, expected))
             or self._may_be_held(current, expected)
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
         )
@@ -215,6 +216,16 @@ class SelectionCheck:
             for timeline in self._since(current)
             for restore in self._world.bucket.announcements()
             if restore.cluster_id == timeline.cluster_id != self._live_id
+        )
+
+    def _was_lost_after_bootstrap(self, current: Timeline, expected: Point) -> bool:
+        """Whether the cluster is gone, and one with its name was created from other data after its last file."""
+        last_time = self._holdings.last_time(current)
+        return current.cluster_id != self._live_id and any(
+            (other.parent, other.fork_revision) != (expected.timeline, expected.revision)
+            for other in self._timelines
+            if other is not current and other.cluster == current.cluster and other.started_at > last_time
+            if other.is_restored and other.replaced is None
         )
 
     def _may_be_held(self, current: Timeline, expected: Point) -> bool:

@@ -342,13 +342,16 @@ class User:
             self.edit("EtcdKeyRestore", name, confirm=raw["status"]["preview"]["id"])
 
     def restore_foreign_data(self, name: str, *, keys: int, is_import: bool, **fields: Any) -> None:
-        """Restore a snapshot file, or a backup of an etcd cluster in another Kubernetes cluster."""
+        self.restore(name, self.provide_foreign_data(name, keys=keys, is_import=is_import), **fields)
+
+    def provide_foreign_data(self, name: str, *, keys: int, is_import: bool) -> Manifest:
+        """Return the source for a snapshot file, or for a backup of an etcd cluster in another Kubernetes cluster."""
         entries = tuple(f"put /{name}/{number}" for number in range(keys))
         content = Backup(entries, revision=keys + 1, version="3.5", cluster_id="" if is_import else "f0f0")
         stored = self._world.kubernetes.backups
         (stored.files if is_import else stored.by_name)[name] = content
         reference = {"snapshot": {"path": name}} if is_import else {"name": name}
-        self.restore(name, {"store": STORE, **reference}, **fields)
+        return {"store": STORE, **reference}
 
     def rebuild(self, cluster: str, source: Manifest | None) -> None:
         """Create a deleted cluster again, with its last spec and with `source` as `spec.bootstrap.from`."""

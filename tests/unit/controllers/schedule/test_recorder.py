@@ -17,7 +17,7 @@ from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, fi
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, last_test_result, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.runs import find_due_run
-from etcd_operator.controllers.schedule.plan.store_check import checked_store
+from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.resources import liveness_probe, startup_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
 from etcd_operator.controllers.schedule.state.recording import current_span, restore_windows
@@ -241,7 +241,7 @@ def test_replay_is_tested_only_between_connected_bases(changes: dict[str, Any]) 
 
 @pytest.mark.parametrize(("report", "is_checked"), [(agent_result({}), True), (agent_error(""), False), (None, False)])
 def test_store_counts_as_checked_only_after_a_success(report: dict[str, Any] | None, is_checked: bool) -> None:
-    assert bool(checked_store(replace(recorded(1), store_check=store_run(report)))) == is_checked
+    assert bool(store_check_record(replace(recorded(1), store_check=store_run(report))).checked_store) == is_checked
 
 
 def test_nothing_is_recorded_for_a_mistyped_public_key() -> None:

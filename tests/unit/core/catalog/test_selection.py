@@ -651,6 +651,14 @@ def test_choice_that_is_applied_again_does_not_cover_what_followed_it() -> None:
     assert point(catalog(*PRODUCTION, *DRILL, first, again), query("c2", accepted("c2", 200))) == (name_at(200), 9900)
 
 
+def test_refusal_fills_its_room_with_announced_sources_and_counts_the_rest() -> None:
+    backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("b1", 30, 30), backup("b1", 40, 40))
+    stored = catalog(*backups, announced("a1", source=name_at(10)), announced("b1", source=name_at(30)))
+    assert [revision for _, revision in candidates(stored)] == [20, 30, 40]
+    assert "1 more" in refusal(stored).message
+    assert [revision for _, revision in candidates(catalog(*backups, announced("a1", source=name_at(40))))] == [20, 40]
+
+
 def test_restore_of_an_own_backup_is_no_choice_between_histories() -> None:
     restored = backup("d2", 100, 9500, history=forked("d1", 9000, "d2", 96, replaced="d1"))
     assert len(candidates(catalog(*PRODUCTION, *DRILL, restored))) == 2

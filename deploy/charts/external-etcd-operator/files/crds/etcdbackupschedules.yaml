@@ -822,6 +822,10 @@ spec:
                         deleting.
                       type: string
                       maxLength: 512
+                    announcement:
+                      description: File with which that test has told the store about the cluster's spec.bootstrap.from.
+                      type: string
+                      maxLength: 512
                     catalog:
                       description: What that test found in the store. Omitted once a later backup has listed the
                         store.

@@ -82,7 +82,7 @@ spec:
                   description: |-
                     EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Writes to the restored data may not be restorable until the next backup is complete, even with continuous backup.
+                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Until the next backup is complete, a rebuild may lack new writes or return earlier data, even with continuous backup.
                   type: object
                   required:
                     - name
@@ -530,7 +530,10 @@ spec:
                   type: boolean
                   default: true
                 rollback:
-                  description: Set to true to return to the data that the cluster had before this restore.
+                  description: |-
+                    Set to true to return to the data that the cluster had before this restore.
+
+                    Until the next backup is complete, a rebuild may lack new writes or return earlier data.
                   type: boolean
                   default: false
                 expiresAfter:

@@ -97,7 +97,7 @@ def announce(observed: Observation) -> Plan | None:
     operation = "rollback" if observed.restore.spec.rollback else "restore"
     unfinished = _unfinished_runs(observed)
     required = [run for run in unfinished if _describe_waiver(observed, run.task.store)]
-    # A pod that keeps failing would hold the quota. It gets another attempt after the required ones.
+    # A pod that keeps failing would hold the quota. It is created again after the required ones.
     deletions = [step for run in unfinished if required and run not in required for step in run.cleanup_steps()]
     for run in required or unfinished:
         cause, waiver = _describe_failure(observed, run), _describe_waiver(observed, run.task.store)

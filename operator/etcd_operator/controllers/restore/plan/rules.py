@@ -276,9 +276,9 @@ def _submit_request(observed: Observation) -> Outcome:
 
 
 def _submission_event(observed: Observation, reason: str, message: str) -> Event:
-    if skipped := describe_skipped_stores(observed):
-        return Event(type="Warning", reason=reason, message=sentences(message, skipped))
-    return Event(type="Normal", reason=reason, message=sentences(message, FIRST_BACKUP_WARNING))
+    skipped = describe_skipped_stores(observed)
+    message = sentences(message, FIRST_BACKUP_WARNING, skipped)
+    return Event(type="Warning" if skipped else "Normal", reason=reason, message=message)
 
 
 _RULES: tuple[Rule, ...] = (
