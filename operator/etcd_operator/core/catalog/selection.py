@@ -460,13 +460,13 @@ def _refuse_replaced(catalog: Catalog, query: Query, head: Timeline, point: Poin
     """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
     announcement, candidates = replacement.announcement, _candidates_for(point, replacement)
     cause, advice = _describe_unsettled(announcement), "Choose one."
-    if announcement.cluster_id == UNKNOWN_CLUSTER_ID:
-        cause += " If that was a drill, choose the last candidate."
-    elif announcement.cluster_id != head.cluster_id:
-        cause += f" It ran on cluster ID {announcement.cluster_id}. If that was a drill, choose the last candidate."
+    if announcement.cluster_id not in (head.cluster_id, UNKNOWN_CLUSTER_ID):
+        cause += f" It ran on cluster ID {announcement.cluster_id}."
     if replacement.source is None:
         advice = "Its source is not available here. Restore that, or choose below."
         candidates = [*find_held_backups(catalog, query.cluster), *candidates][-MAX_CANDIDATES:]
+    if announcement.cluster_id != head.cluster_id:
+        advice += " If only a drill was restored, choose the last candidate."
     return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, describe_candidates(candidates, query))
 
 
@@ -515,7 +515,7 @@ def _find_announced_source(catalog: Catalog, timelines: Timelines, announcement:
 def _describe_unsettled(announcement: Announcement) -> str:
     if announcement.cluster_id == UNKNOWN_CLUSTER_ID:
         time = timestamp(announcement.requested_at)
-        return f"The cluster was created from other data at {time}, and the store has no backup since then."
+        return f"A cluster with this name was created from spec.bootstrap.from at {time}, and has no backup here."
     request = f"{announcement.request}, requested at {timestamp(announcement.requested_at)}"
     return (
         f"A {announcement.operation} began to replace the latest data ({request}), and the store does not show "

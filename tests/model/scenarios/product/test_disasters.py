@@ -562,14 +562,42 @@ def test_rebuild_asks_if_the_cluster_was_created_from_other_data(world: Simulati
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("has_continued", [True, False], ids=["continued", "lost at once"])
+def test_drill_of_an_older_backup_is_in_doubt_until_the_next_backup(world: Simulation, has_continued: bool) -> None:
+    start_production(world, is_recorded=False)
+    expected = write_and_store(world)
+    site = world.open_site("a", FROM_STORE | {"name": backups_of(world, cluster_id(world))[0]})
+    site.jobs.are_backups_slow = True
+    world.run_until(lambda: list(world.bucket.announcements()))
+    if has_continued:
+        expected = write_and_store(world)
+        assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+    else:
+        world.jobs.are_backups_slow = True
+        for _ in range(2):  # Only a backup stores the choice.
+            _, last = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+            request(world, "EtcdCluster", last)
+    assert world.keys("a") == expected
+
+
+@pytest.mark.slow
+def test_latest_point_does_not_undo_the_import_that_a_live_cluster_began_with(world: Simulation) -> None:
+    start_production(world, is_recorded=False)
+    world.jobs.are_backups_slow = True
+    recover_from_total_loss(world, "EtcdCluster", world.user.provide_foreign_data("a-file", keys=9, is_import=True))
+    assert request(world, "EtcdRestore", FROM_SCHEDULE)
+    assert len(world.keys("a")) == 9
+
+
+@pytest.mark.slow
 def test_recovery_does_not_announce_the_bootstrap_again(world: Simulation) -> None:
     start_production(world, members=3)
     recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
     write_and_store(world)
-    announcements = world.bucket.announcements()
+    announcements = list(world.bucket.announcements())
     fork_without_a_base(world, "recovery")
     world.settle()
-    assert world.bucket.announcements() == announcements
+    assert list(world.bucket.announcements()) == announcements
 
 
 def test_schedule_of_an_empty_cluster_does_not_recommend_only_replaced_data(world: Simulation) -> None:

@@ -255,7 +255,7 @@ def _lose_all_objects(scene: Scene, source: Manifest | None = None) -> None:
 
 
 def _lose_all_objects_twice(scene: Scene) -> None:
-    """The second loss comes before the first backup of the rebuilt cluster, which can have started from an older one."""
+    """The second loss comes before the first backup of the rebuilt cluster, which may start from an older one."""
     have_stored_data(scene)
     scene.world.jobs.are_backups_slow = True
     names = [name for name in scene.world.bucket.backups if cluster_of(name) == scene.cluster]

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
-from etcd_operator.core.backup.announcement import Announcement
+from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.model import hex_id
 from model.simulator.product.downloads import Selection
@@ -66,6 +66,8 @@ class SelectionCheck:
             return f"the latest point is {expected} for {current}, but {actual} was selected"
         if actual and current.cluster_id != self._live_id and self._undoes_announced_restore(current, actual):
             return f"{actual} was selected, although a restore has replaced it"
+        if actual and self._undoes_announced_bootstrap(current, actual):
+            return f"{actual} was selected, although the cluster was since created from other data"
         forgotten = [item for item in self._timelines if item is not current and self._is_forgotten(item, current)]
         return f"{actual} was selected, although nobody gave up {forgotten}" if forgotten else ""
 
@@ -106,6 +108,22 @@ class SelectionCheck:
         if not is_announced or successor is None or point.timeline is not current:
             return False
         return point.revision > dict(successor.ancestry()).get(current, 0)
+
+    def _undoes_announced_bootstrap(self, current: Timeline, point: Point) -> bool:
+        since = max(self._holdings.last_time(current), current.started_at)
+        subject = (cluster_digest(self._selected.query.cluster.key), UNKNOWN_CLUSTER_ID)
+        is_announced = any(
+            item.requested_at > since and self._source_of(item) != point
+            for item in self._world.bucket.announcements()
+            if (item.cluster, item.cluster_id) == subject
+        )
+        # A later timeline that the store shows has told it the outcome.
+        is_last = not any(self._holdings.shows(item) for item in self._timelines[self._timelines.index(current) + 1 :])
+        return is_announced and is_last and point.timeline is current and self._has_later_bootstrap(current, point)
+
+    def _source_of(self, restore: Announcement) -> Point | None:
+        source = self._world.bucket.backups.get(restore.source)
+        return self._point_of(restore.source, restore.revision or (source.manifest.revision if source else 0))
 
     def _last_point(self, timeline: Timeline) -> Point | None:
         return self._holdings.last_point(timeline, self._only)
@@ -181,7 +199,7 @@ class SelectionCheck:
             or self._has_unrecorded_writes(current, expected)
             or self._is_empty_beside_data(current)
             or ("began to replace" in message and self._was_lost_during_restore(current, expected))
-            or ("created from other data" in message and self._was_lost_after_bootstrap(current, expected))
+            or ("was created from" in message and self._has_later_bootstrap(current, expected))
             or self._may_be_held(current, expected)
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
         )
@@ -203,12 +221,10 @@ class SelectionCheck:
 
         def is_open(restore: Announcement, timeline: Timeline) -> bool:
             histories = (backup.manifest.history for backup in self._holdings.backups(timeline))
-            source = self._world.bucket.backups.get(restore.source)
-            revision = restore.revision or (source.manifest.revision if source else 0)
             return (
                 (restore.may_switch_after(last_time) if timeline is current else restore.requested_at > last_time)
                 and not any(f"{restore.request}/abandoned" in history for history in histories)
-                and self._point_of(restore.source, revision) != expected
+                and self._source_of(restore) != expected
             )
 
         return current.cluster_id != self._live_id and any(
@@ -218,8 +234,11 @@ class SelectionCheck:
             if restore.cluster_id == timeline.cluster_id != self._live_id
         )
 
-    def _was_lost_after_bootstrap(self, current: Timeline, expected: Point) -> bool:
-        """Whether the cluster is gone, and one with its name was created from other data after its last file."""
+    def _has_later_bootstrap(self, current: Timeline, expected: Point) -> bool:
+        """Whether the timeline is not live, and a cluster with its name began with other data after its last file.
+
+        That cluster can be lost, live or a drill. A later choice does not end the doubt until a backup has stored it.
+        """
         last_time = self._holdings.last_time(current)
         return current.cluster_id != self._live_id and any(
             (other.parent, other.fork_revision) != (expected.timeline, expected.revision)

@@ -448,7 +448,7 @@ def test_restore_of_the_latest_point_does_not_hide_an_earlier_import() -> None:
 def test_restore_into_a_cluster_that_was_created_again_needs_a_choice() -> None:
     stored = catalog(*PRODUCTION, announced("e1", 95, source=name_at(0)))
     assert candidates(stored) == [(name_at(0), 100), (name_at(60), 300)]
-    assert "If that was a drill" in refusal(stored).message
+    assert "If only a drill was restored" in refusal(stored).message
     assert point(stored, query("e1")) == (name_at(60), 300)  # That cluster has not switched.
 
 

@@ -51,17 +51,18 @@ def due_announcement(observed: Observation) -> str:
     fork = next((fork for fork in forks(cluster.history) if fork.child == progress.cluster_id), None)
     if fork is None or fork.revision is None:  # The members have not switched, or a quorum recovery has followed.
         return ""
-    if any(backup.completed and backup.cluster_id == cluster.cluster_id for backup in observed.backups):
+    store, location = store_identity(observed.schedule.spec.store), progress.source.location
+    if any(
+        item.completed and (item.store, item.cluster_id) == (store, cluster.cluster_id) for item in observed.backups
+    ):
         return ""
-    location = progress.source.location
-    is_in_store = store_identity(location.store) == store_identity(observed.schedule.spec.store)
     return Announcement(
         request=progress.id,
         cluster=cluster_digest(cluster.key),
         cluster_id=UNKNOWN_CLUSTER_ID,
         requested_at=fork.time,
         expires_at=fork.time,
-        source=location.name if location.name and is_in_store else "",
+        source=location.name if location.name and store_identity(location.store) == store else "",
         revision=progress.source.revision or 0,
     ).name
 
