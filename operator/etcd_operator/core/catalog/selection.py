@@ -188,7 +188,7 @@ def _last_candidates(catalog: Catalog, timelines: Timelines, head: Timeline) -> 
     point = _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None])
     if point is None:
         return [Candidate(cluster_id=head.cluster_id, time=head.last_time)]
-    return _candidates_for(point, _find_replacement(catalog, timelines, head, point))
+    return _candidates_for(point, _find_replacements(catalog, timelines, head, point)[:1])
 
 
 def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]) -> str:
@@ -367,10 +367,10 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     point = _last_point(catalog, ancestry)
     if point is None:
         return _refuse_without_point(catalog, query, timelines)
-    replacement = _find_replacement(catalog, timelines, heads[0], point)
+    replacements = _find_replacements(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
-        offer = "Choose one." if replacement and replacement.source else "This is the nearest restorable point."
-        message = sentences(gap.message, offer, describe_candidates(_candidates_for(point, replacement), query))
+        offer = "Choose one." if any(item.source for item in replacements) else "This is the nearest restorable point."
+        message = sentences(gap.message, offer, describe_candidates(_candidates_for(point, replacements), query))
         return replace(gap, message=message)
     if hidden := timelines.hidden_by(heads[0]):
         return _refuse(
@@ -378,8 +378,8 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             "The latest history has never had a key, but an earlier one has. Choose one.",
             describe_histories(catalog, query, [hidden, heads[0]]),
         )
-    if replacement:
-        return _refuse_replaced(catalog, query, heads[0], point, replacement)
+    if replacements:
+        return _refuse_replaced(catalog, query, heads[0], point, replacements)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(
@@ -436,36 +436,42 @@ class _Replacement(NamedTuple):
     source: Point | None
 
 
-def _find_replacement(catalog: Catalog, timelines: Timelines, head: Timeline, point: Point) -> _Replacement | None:
-    """Return the last restore or rollback that may have replaced the head's last point with other data."""
+def _find_replacements(catalog: Catalog, timelines: Timelines, head: Timeline, point: Point) -> list[_Replacement]:
+    """Return what may have replaced the head's last point with other data. The latest is first."""
     if head.cluster_id == timelines.known.cluster_id:
-        return None
+        return []
+    replacements = []
     for announcement in reversed(_find_unsettled(catalog, timelines, head)):
         source = _find_announced_source(catalog, timelines, announcement)
         if source is None or (source.cluster_id, source.revision) != (point.cluster_id, point.revision):
-            return _Replacement(announcement, source)
-    return None
+            replacements.append(_Replacement(announcement, source))
+    return replacements
 
 
-def _candidates_for(point: Point, replacement: _Replacement | None) -> list[Candidate]:
+def _candidates_for(point: Point, replacements: Sequence[_Replacement]) -> list[Candidate]:
     """Return the point, after the data that may have replaced it."""
-    candidate = replace(Candidate.of(point), may_be_replaced=replacement is not None)
-    if replacement is None or replacement.source is None:
-        return [candidate]
-    is_time_exact = replacement.announcement.is_rollback or not replacement.source.needs_replay
-    return [replace(Candidate.of(replacement.source), is_time_exact=is_time_exact, is_announced_source=True), candidate]
+    sources: dict[tuple[str, int | None], Candidate] = {}
+    for announcement, source in replacements:
+        if source and len(sources) < MAX_CANDIDATES - 1:
+            is_time_exact = announcement.is_rollback or not source.needs_replay
+            candidate = replace(Candidate.of(source), is_time_exact=is_time_exact, is_announced_source=True)
+            sources.setdefault((source.cluster_id, source.revision), candidate)
+    return [*sources.values(), replace(Candidate.of(point), may_be_replaced=bool(replacements))]
 
 
-def _refuse_replaced(catalog: Catalog, query: Query, head: Timeline, point: Point, replacement: _Replacement) -> Failed:
+def _refuse_replaced(
+    catalog: Catalog, query: Query, head: Timeline, point: Point, replacements: Sequence[_Replacement]
+) -> Failed:
     """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
-    announcement, candidates = replacement.announcement, _candidates_for(point, replacement)
+    announcement, source = replacements[0]
+    candidates = _candidates_for(point, replacements)
     cause, advice = _describe_unsettled(announcement), "Choose one."
     if announcement.cluster_id not in (head.cluster_id, UNKNOWN_CLUSTER_ID):
         cause += f" It ran on cluster ID {announcement.cluster_id}."
-    if replacement.source is None:
+    if source is None:
         advice = "Its source is not available here. Restore that, or choose below."
         candidates = [*find_held_backups(catalog, query.cluster), *candidates][-MAX_CANDIDATES:]
-    if announcement.cluster_id != head.cluster_id:
+    if all(item.announcement.cluster_id != head.cluster_id for item in replacements):
         advice += " If only a drill was restored, choose the last candidate."
     return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, describe_candidates(candidates, query))
 

@@ -651,6 +651,14 @@ def test_choice_that_is_applied_again_does_not_cover_what_followed_it() -> None:
     assert point(catalog(*PRODUCTION, *DRILL, first, again), query("c2", accepted("c2", 200))) == (name_at(200), 9900)
 
 
+@pytest.mark.parametrize(("later_source", "expected"), [("", [10, 30]), (name_at(20), [20, 10, 30])])
+def test_later_announcement_does_not_hide_an_earlier_source(later_source: str, expected: list[int]) -> None:
+    backups = (backup("a1", minute, minute) for minute in (10, 20, 30))
+    stored = catalog(*backups, announced("a1", 40, source=name_at(10)), announced("0", 50, source=later_source))
+    assert [revision for _, revision in candidates(stored)] == expected
+    assert "drill" not in refusal(stored).message
+
+
 def test_refusal_fills_its_room_with_announced_sources_and_counts_the_rest() -> None:
     backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("b1", 30, 30), backup("b1", 40, 40))
     stored = catalog(*backups, announced("a1", source=name_at(10)), announced("b1", source=name_at(30)))
