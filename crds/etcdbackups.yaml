@@ -143,7 +143,8 @@ spec:
                           rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''GLACIER'', ''DEEP_ARCHIVE''])'
                       properties:
                         prefix:
-                          description: Prefix for object names, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                            is a different prefix.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -252,7 +253,8 @@ spec:
                         - bucket
                       properties:
                         prefix:
-                          description: Prefix for object names, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                            is a different prefix.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -329,7 +331,8 @@ spec:
                           rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                       properties:
                         prefix:
-                          description: Prefix for object names, such as tenant-a/.
+                          description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                            is a different prefix.
                           type: string
                           maxLength: 256
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$

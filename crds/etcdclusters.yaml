@@ -2590,7 +2590,8 @@ spec:
                                     ''DEEP_ARCHIVE''])'
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -2699,7 +2700,8 @@ spec:
                                 - bucket
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -2776,7 +2778,8 @@ spec:
                                   rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -3757,7 +3760,8 @@ spec:
                                         ''DEEP_ARCHIVE''])'
                                   properties:
                                     prefix:
-                                      description: Prefix for object names, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/. No slash is added,
+                                        so tenant-a is a different prefix.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -3863,7 +3867,8 @@ spec:
                                     - bucket
                                   properties:
                                     prefix:
-                                      description: Prefix for object names, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/. No slash is added,
+                                        so tenant-a is a different prefix.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -3939,7 +3944,8 @@ spec:
                                       rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                                   properties:
                                     prefix:
-                                      description: Prefix for object names, such as tenant-a/.
+                                      description: Prefix for object names, such as tenant-a/. No slash is added,
+                                        so tenant-a is a different prefix.
                                       type: string
                                       maxLength: 256
                                       pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$

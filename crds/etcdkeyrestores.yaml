@@ -176,7 +176,8 @@ spec:
                                 ''DEEP_ARCHIVE''])'
                           properties:
                             prefix:
-                              description: Prefix for object names, such as tenant-a/.
+                              description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                is a different prefix.
                               type: string
                               maxLength: 256
                               pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -285,7 +286,8 @@ spec:
                             - bucket
                           properties:
                             prefix:
-                              description: Prefix for object names, such as tenant-a/.
+                              description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                is a different prefix.
                               type: string
                               maxLength: 256
                               pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -362,7 +364,8 @@ spec:
                               rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                           properties:
                             prefix:
-                              description: Prefix for object names, such as tenant-a/.
+                              description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                is a different prefix.
                               type: string
                               maxLength: 256
                               pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -686,7 +689,8 @@ spec:
                                     ''DEEP_ARCHIVE''])'
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -792,7 +796,8 @@ spec:
                                 - bucket
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -868,7 +873,8 @@ spec:
                                   rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$

@@ -174,7 +174,8 @@ spec:
                                 ''DEEP_ARCHIVE''])'
                           properties:
                             prefix:
-                              description: Prefix for object names, such as tenant-a/.
+                              description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                is a different prefix.
                               type: string
                               maxLength: 256
                               pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -283,7 +284,8 @@ spec:
                             - bucket
                           properties:
                             prefix:
-                              description: Prefix for object names, such as tenant-a/.
+                              description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                is a different prefix.
                               type: string
                               maxLength: 256
                               pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -360,7 +362,8 @@ spec:
                               rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                           properties:
                             prefix:
-                              description: Prefix for object names, such as tenant-a/.
+                              description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                is a different prefix.
                               type: string
                               maxLength: 256
                               pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -650,7 +653,8 @@ spec:
                                     ''DEEP_ARCHIVE''])'
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -756,7 +760,8 @@ spec:
                                 - bucket
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
@@ -832,7 +837,8 @@ spec:
                                   rule: '!has(self.storageClass) || !(self.storageClass.upperAscii() in [''ARCHIVE''])'
                               properties:
                                 prefix:
-                                  description: Prefix for object names, such as tenant-a/.
+                                  description: Prefix for object names, such as tenant-a/. No slash is added, so
+                                    tenant-a is a different prefix.
                                   type: string
                                   maxLength: 256
                                   pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$

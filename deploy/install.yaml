@@ -1025,7 +1025,8 @@ spec:
                         type: string
                       prefix:
                         default: ''
-                        description: Prefix for object names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                          is a different prefix.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
@@ -1104,7 +1105,8 @@ spec:
                         type: object
                       prefix:
                         default: ''
-                        description: Prefix for object names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                          is a different prefix.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
@@ -1203,7 +1205,8 @@ spec:
                         type: boolean
                       prefix:
                         default: ''
-                        description: Prefix for object names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                          is a different prefix.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
@@ -1997,7 +2000,8 @@ spec:
                         type: string
                       prefix:
                         default: ''
-                        description: Prefix for object names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                          is a different prefix.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
@@ -2076,7 +2080,8 @@ spec:
                         type: object
                       prefix:
                         default: ''
-                        description: Prefix for object names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                          is a different prefix.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
@@ -2175,7 +2180,8 @@ spec:
                         type: boolean
                       prefix:
                         default: ''
-                        description: Prefix for object names, such as tenant-a/.
+                        description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                          is a different prefix.
                         maxLength: 256
                         pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                         type: string
@@ -3158,7 +3164,8 @@ spec:
                                 type: string
                               prefix:
                                 default: ''
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -3238,7 +3245,8 @@ spec:
                                 type: object
                               prefix:
                                 default: ''
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -3338,7 +3346,8 @@ spec:
                                 type: boolean
                               prefix:
                                 default: ''
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -6655,7 +6664,8 @@ spec:
                                     pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                     type: string
                                   prefix:
-                                    description: Prefix for object names, such as tenant-a/.
+                                    description: Prefix for object names, such as tenant-a/. No slash is added,
+                                      so tenant-a is a different prefix.
                                     maxLength: 256
                                     pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                     type: string
@@ -6735,7 +6745,8 @@ spec:
                                     - name
                                     type: object
                                   prefix:
-                                    description: Prefix for object names, such as tenant-a/.
+                                    description: Prefix for object names, such as tenant-a/. No slash is added,
+                                      so tenant-a is a different prefix.
                                     maxLength: 256
                                     pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                     type: string
@@ -6834,7 +6845,8 @@ spec:
                                       support, instead of the host name.
                                     type: boolean
                                   prefix:
-                                    description: Prefix for object names, such as tenant-a/.
+                                    description: Prefix for object names, such as tenant-a/. No slash is added,
+                                      so tenant-a is a different prefix.
                                     maxLength: 256
                                     pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                     type: string
@@ -7350,7 +7362,8 @@ spec:
                             type: string
                           prefix:
                             default: ''
-                            description: Prefix for object names, such as tenant-a/.
+                            description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                              is a different prefix.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                             type: string
@@ -7429,7 +7442,8 @@ spec:
                             type: object
                           prefix:
                             default: ''
-                            description: Prefix for object names, such as tenant-a/.
+                            description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                              is a different prefix.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                             type: string
@@ -7528,7 +7542,8 @@ spec:
                             type: boolean
                           prefix:
                             default: ''
-                            description: Prefix for object names, such as tenant-a/.
+                            description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                              is a different prefix.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                             type: string
@@ -8031,7 +8046,8 @@ spec:
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
                               prefix:
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -8110,7 +8126,8 @@ spec:
                                 - name
                                 type: object
                               prefix:
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -8208,7 +8225,8 @@ spec:
                                   support, instead of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -9247,7 +9265,8 @@ spec:
                             type: string
                           prefix:
                             default: ''
-                            description: Prefix for object names, such as tenant-a/.
+                            description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                              is a different prefix.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                             type: string
@@ -9326,7 +9345,8 @@ spec:
                             type: object
                           prefix:
                             default: ''
-                            description: Prefix for object names, such as tenant-a/.
+                            description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                              is a different prefix.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                             type: string
@@ -9425,7 +9445,8 @@ spec:
                             type: boolean
                           prefix:
                             default: ''
-                            description: Prefix for object names, such as tenant-a/.
+                            description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                              is a different prefix.
                             maxLength: 256
                             pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                             type: string
@@ -9810,7 +9831,8 @@ spec:
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
                               prefix:
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -9889,7 +9911,8 @@ spec:
                                 - name
                                 type: object
                               prefix:
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string
@@ -9987,7 +10010,8 @@ spec:
                                   support, instead of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix for object names, such as tenant-a/.
+                                description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
+                                  is a different prefix.
                                 maxLength: 256
                                 pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*/)*([A-Za-z0-9_=][A-Za-z0-9._=-]*)?$
                                 type: string

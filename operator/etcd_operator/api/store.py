@@ -44,7 +44,7 @@ class ObjectStore(ApiModel):
     """The fields of all object stores."""
 
     prefix: _Prefix = ""
-    """Prefix for object names, such as tenant-a/."""
+    """Prefix for object names, such as tenant-a/. No slash is added, so tenant-a is a different prefix."""
     ca_ref: LocalObjectReference | None = None
     """Secret with the CA certificate of the server or the proxy in ca.crt. Not needed for a publicly trusted CA."""
     proxy_url: Annotated[_ProxyURL | None, Field(alias="proxyURL")] = None
