@@ -246,7 +246,7 @@ class Observer:
     async def _has_working_schedule(self, migration: EtcdMigration) -> bool:
         def name_if_working(raw: Manifest) -> str | None:
             schedule = KubeObject(raw)
-            is_working = schedule.phase == "Active" and schedule.condition("Ready").status == "True"
+            is_working = schedule.phase == "Active" and schedule.is_ready
             is_of_target = schedule.spec["clusterRef"]["name"] == migration.spec.cluster_ref.name
             return schedule.name if is_of_target and is_working and not schedule.is_terminating else None
 
