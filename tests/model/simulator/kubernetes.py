@@ -45,6 +45,8 @@ class Container:
     refreshed: str
     ended_at: datetime | None = None
     hung_since: datetime | None = None
+    #: When the running container exits, and etcd's error, if etcd fails to start.
+    pending_exit: tuple[datetime, str] | None = None
 
 
 @dataclass
@@ -77,6 +79,8 @@ class Controllers:
         #: How long a member's volume takes to attach to each new pod, and whether Warning events report that.
         self.attach_time = timedelta()
         self.warns_while_attaching = True
+        #: How long a container runs if etcd fails to start. Without data, a real etcd first asks each of its peers.
+        self.exit_delay = timedelta()
         #: The names of the sidecars that crash, in any pod that has them.
         self.crashing_sidecars: set[str] = set()
         #: Runs a helper pod of an EtcdMigration.
@@ -124,6 +128,7 @@ class Controllers:
         self.nodes.unschedulable.clear()
         self.max_claims = None
         self.attach_time = timedelta()
+        self.exit_delay = timedelta()
         for node in NODE_NAMES:
             if not self.is_up(node):
                 self.recover_node(node)
@@ -328,6 +333,8 @@ class Controllers:
             container.hung_since = container.hung_since or self._clock()
             if self._clock() - container.hung_since >= LIVENESS_TIMEOUT:
                 self.crash(name, 137, "")
+        elif container.pending_exit:
+            self._exit_if_due(pod, container, *container.pending_exit)
         elif process is None and (container.ended_at is None or self._clock() - container.ended_at >= BACK_OFF):
             self._start(pod, container)
 
@@ -474,10 +481,17 @@ class Controllers:
             version = etcd["image"].rpartition(":v")[2]
             self.etcd.start(name, status["podIP"], container.mounts, volume, file, version)
         except EtcdExitedError as error:
-            self._record_termination(pod, container, 1 if str(error) else 137, str(error))
+            container.pending_exit = (self._clock() + self.exit_delay, str(error))
+            if self.exit_delay:
+                self._set_container_state(pod, {"running": {"startedAt": timestamp(self._clock())}}, has_started=False)
+            self._exit_if_due(pod, container, *container.pending_exit)
             return
         container.ended_at = container.hung_since = None
         self._set_container_state(pod, {"running": {"startedAt": timestamp(self._clock())}})
+
+    def _exit_if_due(self, pod: Manifest, container: Container, due_at: datetime, error: str) -> None:
+        if self._clock() >= due_at:
+            self._record_termination(pod, container, 1 if error else 137, error)
 
     def crash(self, name: str, code: int = 137, message: str = "") -> None:
         """Terminate a running container. The kubelet restarts it after the backoff."""
@@ -493,13 +507,14 @@ class Controllers:
     def _record_termination(self, pod: Manifest, container: Container, code: int, message: str) -> None:
         self.etcd.stop(pod["metadata"]["name"])
         container.ended_at, container.hung_since = self._clock(), None
+        container.pending_exit = None
         reason = {"reason": OOM_KILLED} if message == OOM_KILLED else {}
         self._set_container_state(pod, {"terminated": {"exitCode": code, "message": message, **reason}})
 
-    def _set_container_state(self, pod: Manifest, state: Manifest) -> None:
+    def _set_container_state(self, pod: Manifest, state: Manifest, *, has_started: bool = True) -> None:
         before: Manifest = next(iter(pod["status"].get("containerStatuses") or []), {})
         last = before["state"] if "terminated" in before.get("state", {}) else before.get("lastState", {})
-        status = {"name": "etcd", "state": state, "lastState": last, "started": "running" in state}
+        status = {"name": "etcd", "state": state, "lastState": last, "started": has_started and "running" in state}
         pod["status"]["containerStatuses"] = [status]
         self.store.touch(pod)
 

@@ -713,7 +713,7 @@ def test_rejected_recovery_does_not_start_when_the_obstacle_disappears_later() -
     world = recovery.cluster_without_quorum(recovery.lose_nodes)
     request = world.recovery_request("a-2")
     world.apply(recovery.spec(**request))
-    run(world, 3)
+    run(world, 70)  # Pending pods have a minute to start.
     assert "may have newer data" in condition(world, "Progressing")["message"]
     world.tick(DAY_SECONDS)
     recovery.lose_volumes(world)
@@ -842,7 +842,7 @@ def test_consent_to_data_loss_from_an_earlier_outage_does_not_count() -> None:
     recovery.lose_nodes(world)
     run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
     world.apply(recovery.spec(**world.recovery_request("a-2") | {"acceptDataLoss": earlier_id}))
-    run(world, 10)
+    run(world, 70)  # Pending pods have a minute to start.
     assert not world.recovery()
     assert f"set spec.recovery.acceptDataLoss to {loss_id(world)}" in condition(world, "Progressing")["message"]
     recovery.request_recovery(world)

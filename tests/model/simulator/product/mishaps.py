@@ -111,6 +111,10 @@ def _attach_slowly(scene: Scene) -> None:
     scene.world.store.delete("Pod", scene.any_member())
 
 
+def _exit_slowly(scene: Scene) -> None:
+    scene.world.kubernetes.exit_delay = timedelta(seconds=scene.random.choice([2, 5]))
+
+
 def _any_dependent(scene: Scene) -> Manifest | None:
     by_kind = [objects for kind in _DEPENDENT_KINDS if (objects := scene.objects(kind))]
     return scene.random.choice(scene.random.choice(by_kind)) if by_kind else None
@@ -298,6 +302,7 @@ MISHAPS: dict[str, Action] = {
         scene.any_member(), "database" if scene.chance() else "snapshot"
     ),
     "volumes attach slowly or never": _attach_slowly,
+    "failing members run before they exit": _exit_slowly,
     "a disk stalls": lambda scene: scene.world.faults.stall_disk(scene.any_member()),
     "a disk is slow": lambda scene: scene.world.etcd.fsync_seconds.update({scene.any_member(): 0.2}),
     "a link is cut": lambda scene: scene.world.etcd.cut_links.add(

@@ -19,6 +19,7 @@ from etcd_operator.controllers.cluster.operations.recovery.force_new_cluster imp
     describe_ignored_force_from,
     recovery_rejection_reason,
 )
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import describe_recovery_delay
 from etcd_operator.controllers.cluster.operations.restore.progress import restore_refusal_message
 from etcd_operator.controllers.cluster.operations.rollout.restart import describe_restart_cause
 from etcd_operator.controllers.cluster.operations.rollout.revert import reverted_rollout
@@ -100,13 +101,15 @@ def _from_report(report: Report | None) -> ConditionState | None:
 
 
 def _check_data_operations(state: ClusterState, plan: Plan) -> ConditionState | None:
-    """Report a restore or a quorum recovery that is in progress or was rejected."""
+    """Report a restore or a quorum recovery that waits, is in progress or was rejected."""
     if refusal := restore_refusal_message(state):
         return _stopped(Reason.RESTORE_REJECTED, refusal)
     if plan.operation is OperationName.RESTORE:
         return _progressing(Reason.RESTORING, _describe_plan(plan))
     if refusal := recovery_rejection_reason(state):
         return _stopped(Reason.RECOVERY_REJECTED, refusal)
+    if delay := describe_recovery_delay(state):
+        return _progressing(Reason.POD_STARTING, delay)
     if plan.operation is OperationName.RECOVERY or state.is_active(OperationName.RECOVERY):
         return _progressing(Reason.RECOVERING_QUORUM, _describe_plan(plan) or "The recovered member is starting.")
     return None

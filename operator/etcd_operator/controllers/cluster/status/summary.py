@@ -59,6 +59,8 @@ def summarize_cluster(
         cause = replace(cause, message=sentences("The quorum recovery is blocked.", progressing.message))
     elif phase == "QuorumLost" and state.observed.cluster.spec.recovery.force_from and _is_blocked(progressing):
         cause = replace(cause, message=sentences(cause.message, "The quorum recovery is blocked.", progressing.message))
+    elif phase == "QuorumLost" and progressing.reason == Reason.POD_STARTING:  # A requested recovery waits.
+        cause = replace(cause, message=sentences(cause.message, progressing.message))
     elif phase == "QuorumLost" and state.applied.is_rolling_out and len(state.applied.members) == 1:
         note = "A cluster with one member is unavailable during a restart. If it does not return, revert the change."
         cause = replace(cause, message=sentences(cause.message, note))

@@ -42,6 +42,7 @@ from etcd_operator.controllers.cluster.operations.recovery.preconditions import 
     describe_acceptance,
     describe_expected_loss,
     describe_lost_writes,
+    describe_recovery_delay,
     is_recovery_canceled,
     is_recovery_withdrawn,
     recovery_source_problem,
@@ -82,7 +83,7 @@ def recover_quorum(state: ClusterState) -> Plan | None:
 
 
 def recovery_rejection_reason(state: ClusterState) -> str | None:
-    """Return why the request in spec.recovery is rejected, or `None` if it is accepted or there is none."""
+    """Return why the request in spec.recovery is rejected, or `None` if it is not, or there is none."""
     source = state.observed.cluster.spec.recovery.force_from
     loss = unresolved_quorum_loss(state)
     recovery = state.applied.recovery
@@ -120,7 +121,9 @@ def describe_ignored_force_from(state: ClusterState) -> str | None:
 def begin_recovery(state: ClusterState) -> Plan | None:
     """Record the recovery with its quorum loss and source member. The request does not apply to a later loss."""
     source, loss = requested_source(state), unresolved_quorum_loss(state)
-    if not source or loss is None or state.membership.quorum is not Quorum.LOST or recovery_rejection_reason(state):
+    if not source or loss is None or state.membership.quorum is not Quorum.LOST:
+        return None
+    if recovery_rejection_reason(state) or describe_recovery_delay(state):
         return None
     report, survivor_names = report_of(state, source), tuple(member.name for member in survivors(state))
     recovery = Recovery(

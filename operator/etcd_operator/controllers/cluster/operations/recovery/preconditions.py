@@ -277,7 +277,10 @@ def _survivor_advice(state: ClusterState, best: MemberState, *, is_quorum_ruled_
         return f"If the failed members are permanently lost, run {command}. {describe_expected_loss(state, best.name)}"
     # Newer data on a deleted volume can still be saved, which the rejection of a plain request explains.
     is_newest = _raft_index(best) == max(map(_raft_index, _responding_voters(state)))
-    accepted = is_newest and bool(_voters_with_unknown_data(state))
+    accepted = is_newest and any(
+        not (voter.has_problem(Reason.DATA_MISSING) and _is_starting(state, voter))
+        for voter in _voters_with_unknown_data(state)
+    )
     command = _recover_command(state, best, accepted=accepted)
     loss = describe_expected_loss(state, best.name, accepted=accepted)
     return f"{_NO_QUORUM_WITHOUT_DATA} If the other volumes cannot be repaired, run {command}. {loss}"
@@ -360,7 +363,7 @@ def describe_lost_writes(recovery: Recovery) -> str:
 
 
 def recovery_source_problem(state: ClusterState, name: str) -> str | None:
-    """Return why the member cannot be the source of a recovery, or `None` if it can."""
+    """Return why the member cannot be the source of a recovery, or `None`. See also `describe_recovery_delay`."""
     member = next((member for member in state.membership.members if member.name == name), None)
     if member is None:
         return f"The cluster has no member {name}. Set {FORCE_FROM_FIELD} to one of {', '.join(state.applied.members)}."
@@ -399,12 +402,42 @@ def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
         if reason := missing_data_reason(state, best):
             advice = f"{reason} Save the data with an EtcdBackup"
         return f"Member {best.name} has newer data ({lost}). {advice}, {accept} to discard the newer data."
-    if other := next(iter(_voters_with_unknown_data(state)), None):
+    if other := next((voter for voter in _voters_with_unknown_data(state) if not _is_starting(state, voter)), None):
         return (
             f"Member {other.name} may have newer data but does not respond. {other.unhealthy_message} Repair it, "
             f"{accept}. {describe_expected_loss(state, member.name, accepted=True)}"
         )
     return None
+
+
+def describe_recovery_delay(state: ClusterState) -> str | None:
+    """Describe the members that must start or exit before a request can be accepted, or return `None`.
+
+    A member without data runs briefly in each round of its crash loop. Meanwhile, it looks like a member whose volume
+    was repaired. A rejection would ask the user to accept a loss needlessly. A recovery from that member would stop
+    the survivors, and then fail.
+    """
+    source = requested_source(state)
+    if source is None or state.applied.is_recovering or state.membership.quorum is not Quorum.LOST:
+        return None
+    awaited = [
+        voter
+        for voter in _voters_with_unknown_data(state)
+        if _is_starting(state, voter) and (voter.name == source or not accepts_data_loss(state))
+    ]
+    if not awaited:
+        return None
+    return f"The quorum recovery waits until etcd has started or exited in {_names(awaited)}, which may have data."
+
+
+def _is_starting(state: ClusterState, member: MemberState) -> bool:
+    """Whether etcd is expected to open its data or to exit soon, which shows whether it has any."""
+    pod, now = member.active_pod, state.observed.at
+    if pod is None or member.placement.is_unavailable or _has_opened_data(member):
+        return False
+    if member.cannot_start and member.lasting_problem:
+        return False
+    return now - (member.started_at(now) or pod.created_at) < MEMBER_START_TIMEOUT
 
 
 def _voters_with_unknown_data(state: ClusterState) -> list[MemberState]:
