@@ -188,7 +188,8 @@ def _last_candidates(catalog: Catalog, timelines: Timelines, head: Timeline) -> 
     point = _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None])
     if point is None:
         return [Candidate(cluster_id=head.cluster_id, time=head.last_time)]
-    return _candidates_for(point, _find_replacements(catalog, timelines, head, point)[:1])
+    *sources, last = _candidates_for(point, _find_replacements(catalog, timelines, head, point))
+    return [*reversed(sources), last]  # If there is too little room, the first ones are omitted.
 
 
 def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]) -> str:
@@ -370,7 +371,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     replacements = _find_replacements(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
         offer = "Choose one." if any(item.source for item in replacements) else "This is the nearest restorable point."
-        message = sentences(gap.message, offer, describe_candidates(_candidates_for(point, replacements), query))
+        message = sentences(gap.message, offer, _describe_within_limit(_candidates_for(point, replacements), query))
         return replace(gap, message=message)
     if hidden := timelines.hidden_by(heads[0]):
         return _refuse(
@@ -452,7 +453,7 @@ def _candidates_for(point: Point, replacements: Sequence[_Replacement]) -> list[
     """Return the point, after the data that may have replaced it."""
     sources: dict[tuple[str, int | None], Candidate] = {}
     for announcement, source in replacements:
-        if source and len(sources) < MAX_CANDIDATES - 1:
+        if source:
             is_time_exact = announcement.is_rollback or not source.needs_replay
             candidate = replace(Candidate.of(source), is_time_exact=is_time_exact, is_announced_source=True)
             sources.setdefault((source.cluster_id, source.revision), candidate)
@@ -470,10 +471,17 @@ def _refuse_replaced(
         cause += f" It ran on cluster ID {announcement.cluster_id}."
     if source is None:
         advice = "Its source is not available here. Restore that, or choose below."
-        candidates = [*find_held_backups(catalog, query.cluster), *candidates][-MAX_CANDIDATES:]
+        candidates = [*reversed(find_held_backups(catalog, query.cluster)), *candidates]
     if all(item.announcement.cluster_id != head.cluster_id for item in replacements):
         advice += " If only a drill was restored, choose the last candidate."
-    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, describe_candidates(candidates, query))
+    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, _describe_within_limit(candidates, query))
+
+
+def _describe_within_limit(candidates: Sequence[Candidate], query: Query) -> str:
+    """Describe as many of the first candidates as fit before the last one, and count the rest."""
+    *others, last = candidates
+    shown = others[: MAX_CANDIDATES - 1]
+    return describe_candidates([*shown, last], query, omitted=len(others) - len(shown))
 
 
 def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | None) -> list[Announcement]:

@@ -659,6 +659,20 @@ def test_later_announcement_does_not_hide_an_earlier_source(later_source: str, e
     assert "drill" not in refusal(stored).message
 
 
+def test_earlier_sources_hide_no_held_backup_and_are_counted() -> None:
+    backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("a1", 30, 30), backup("a1", 35, 35, keys=3))
+    restores = (announced("a1", 40, source=name_at(10)), announced("a1", 45, source=name_at(20)), announced("0", 50))
+    stored = catalog(*backups, *restores)
+    assert [revision for _, revision in candidates(stored)] == [30, 20, 35]
+    assert "To see 1 more" in refusal(stored).message
+
+
+def test_later_announcement_does_not_hide_an_earlier_source_beside_another_history() -> None:
+    backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("b1", 30, 30))
+    stored = catalog(*backups, announced("a1", 40, source=name_at(10)), announced("a1", 50))
+    assert [revision for _, revision in candidates(stored)] == [10, 20, 30]
+
+
 def test_refusal_fills_its_room_with_announced_sources_and_counts_the_rest() -> None:
     backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("b1", 30, 30), backup("b1", 40, 40))
     stored = catalog(*backups, announced("a1", source=name_at(10)), announced("b1", source=name_at(30)))
