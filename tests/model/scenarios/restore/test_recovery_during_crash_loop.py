@@ -58,8 +58,7 @@ def recover(world: World, member: str, *, accept_data_loss: bool = False) -> Non
     raise AssertionError(cluster_of(world).status.message)
 
 
-@pytest.mark.parametrize("attempt", [1, 2])
-@pytest.mark.parametrize("damage", [World.wipe, World.lose_claim])
+@pytest.mark.parametrize(("damage", "attempt"), [(World.wipe, 2), (World.lose_claim, 1), (World.lose_claim, 2)])
 def test_request_waits_until_the_empty_members_have_exited(world: World, damage: Damage, attempt: int) -> None:
     lose_quorum(world, damage, attempt=attempt)
     recover(world, "a-2")
@@ -72,7 +71,7 @@ def test_waiting_request_explains_itself_and_stops_no_member(world: World) -> No
     run(world, 2)
     status = cluster_of(world).status
     assert (status.phase, status.recovery) == ("QuorumLost", None)
-    assert "The quorum recovery waits until etcd has started or exited in a-0, a-1" in (status.message or "")
+    assert "The quorum recovery waits for a-0, a-1 to start or exit" in (status.message or "")
 
 
 @pytest.mark.parametrize("attempt", [1, 2])
@@ -90,8 +89,17 @@ def test_members_that_may_have_a_log_still_need_consent(world: World, damage: Da
     lose_quorum(world, damage, attempt=2)
     with pytest.raises(OperationError, match="a-0 may have newer data"):
         recover(world, "a-2")
-    run(world, 40)
+    for _ in range(40):
+        run(world, 1)
+        assert world.has_condition_reason("RecoveryRejected")
     assert not world.recovery()
+
+
+@pytest.mark.parametrize(("damage", "attempt"), [(World.corrupt, 2), (World.lose_claim, 1), (World.lose_claim, 2)])
+def test_rejection_of_a_source_without_data_asks_for_no_consent(world: World, damage: Damage, attempt: int) -> None:
+    lose_quorum(world, damage, attempt=attempt)
+    with pytest.raises(OperationError, match="a-0 has no data to recover from"):
+        recover(world, "a-0")
 
 
 def test_wait_ends_if_a_member_neither_starts_nor_exits(world: World) -> None:

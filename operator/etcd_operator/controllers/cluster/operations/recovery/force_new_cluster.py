@@ -83,7 +83,7 @@ def recover_quorum(state: ClusterState) -> Plan | None:
 
 
 def recovery_rejection_reason(state: ClusterState) -> str | None:
-    """Return why the request in spec.recovery is rejected, or `None` if it is not, or there is none."""
+    """Return why the request in spec.recovery is rejected, or `None`. A request that waits is not rejected."""
     source = state.observed.cluster.spec.recovery.force_from
     loss = unresolved_quorum_loss(state)
     recovery = state.applied.recovery
@@ -102,7 +102,7 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
             f"withdrawn, or finds the cluster paused. If this loss is permanent, run '{command}', or set "
             f"{CONFIRM_FIELD} to {loss.id}."
         )
-    if state.membership.quorum is Quorum.UNKNOWN:
+    if state.membership.quorum is Quorum.UNKNOWN and not describe_recovery_delay(state):
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."
     return NO_AGENT_IMAGE_MESSAGE if not state.observed.agent_image else recovery_source_problem(state, source)
 

@@ -277,10 +277,7 @@ def _survivor_advice(state: ClusterState, best: MemberState, *, is_quorum_ruled_
         return f"If the failed members are permanently lost, run {command}. {describe_expected_loss(state, best.name)}"
     # Newer data on a deleted volume can still be saved, which the rejection of a plain request explains.
     is_newest = _raft_index(best) == max(map(_raft_index, _responding_voters(state)))
-    accepted = is_newest and any(
-        not (voter.has_problem(Reason.DATA_MISSING) and _is_starting(state, voter))
-        for voter in _voters_with_unknown_data(state)
-    )
+    accepted = is_newest and bool(_voters_that_need_consent(state))
     command = _recover_command(state, best, accepted=accepted)
     loss = describe_expected_loss(state, best.name, accepted=accepted)
     return f"{_NO_QUORUM_WITHOUT_DATA} If the other volumes cannot be repaired, run {command}. {loss}"
@@ -371,11 +368,13 @@ def recovery_source_problem(state: ClusterState, name: str) -> str | None:
         return f"Cannot recover from {name}, because its data is in memory and is lost when its pod stops."
     if reason := missing_data_reason(state, member):
         return f"Member {name} has no data to recover from. {reason}"
+    if member.report is None and member.has_problem(*DATA_LOSS_REASONS):  # It may be running between two crashes.
+        return f"Member {name} has no data to recover from. {member.unhealthy_message}"
     if member.role == "Learner":
         return f"Member {name} is a learner, which etcd cannot make the only voter."
     if member.foreign:
         return f"Member {name} serves another etcd cluster's data."
-    if accepts_data_loss(state):
+    if accepts_data_loss(state) or _may_prove_empty(state, member):
         return None
     return _newer_data_problem(state, member)
 
@@ -402,7 +401,7 @@ def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
         if reason := missing_data_reason(state, best):
             advice = f"{reason} Save the data with an EtcdBackup"
         return f"Member {best.name} has newer data ({lost}). {advice}, {accept} to discard the newer data."
-    if other := next((voter for voter in _voters_with_unknown_data(state) if not _is_starting(state, voter)), None):
+    if other := next(iter(_voters_that_need_consent(state)), None):
         return (
             f"Member {other.name} may have newer data but does not respond. {other.unhealthy_message} Repair it, "
             f"{accept}. {describe_expected_loss(state, member.name, accepted=True)}"
@@ -418,22 +417,33 @@ def describe_recovery_delay(state: ClusterState) -> str | None:
     the survivors, and then fail.
     """
     source = requested_source(state)
-    if source is None or state.applied.is_recovering or state.membership.quorum is not Quorum.LOST:
+    if source is None or state.applied.is_recovering or state.membership.quorum is Quorum.HEALTHY:
         return None
+    others_matter = not accepts_data_loss(state) or state.membership.quorum is Quorum.UNKNOWN
     awaited = [
         voter
         for voter in _voters_with_unknown_data(state)
-        if _is_starting(state, voter) and (voter.name == source or not accepts_data_loss(state))
+        if _is_starting(state, voter) and (voter.name == source or others_matter)
     ]
     if not awaited:
         return None
-    return f"The quorum recovery waits until etcd has started or exited in {_names(awaited)}, which may have data."
+    return f"The quorum recovery waits for {_names(awaited)} to start or exit, which shows whether there is data."
+
+
+def _voters_that_need_consent(state: ClusterState) -> list[MemberState]:
+    """Return the voters with unknown data, except those that `describe_recovery_delay` waits for instead."""
+    return [voter for voter in _voters_with_unknown_data(state) if not _may_prove_empty(state, voter)]
+
+
+def _may_prove_empty(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member is starting, and has not failed for another reason than an empty data directory."""
+    return _is_starting(state, member) and (not member.lasting_problem or member.has_problem(Reason.DATA_MISSING))
 
 
 def _is_starting(state: ClusterState, member: MemberState) -> bool:
     """Whether etcd is expected to open its data or to exit soon, which shows whether it has any."""
     pod, now = member.active_pod, state.observed.at
-    if pod is None or member.placement.is_unavailable or _has_opened_data(member):
+    if pod is None or member.report is not None or member.placement.is_unavailable or _has_opened_data(member):
         return False
     if member.cannot_start and member.lasting_problem:
         return False

@@ -23,6 +23,7 @@ from etcd_operator.core.confirmation import Unconfirmed, new_confirmation_id
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.compare import with_hash
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from support.builders import (
     FRESH_BOOTSTRAP_ID,
@@ -249,6 +250,19 @@ def test_unusable_source_is_refused_despite_accept_data_loss(asked: str, why: st
     observed = with_lost_quorum("a-0", "a-1", **request(asked, accepted=True))
     assert plan_for(observed).rule not in RECOVERY_RULES
     assert why in condition(observed, "Progressing")[1]
+
+
+@pytest.mark.parametrize("accepted", [False, True])
+def test_request_waits_while_a_new_pod_makes_the_quorum_unknown(accepted: bool) -> None:
+    now = timestamp(NOW)
+    starting = pod("a-1", created=now, ready=False)
+    starting["status"]["conditions"][0]["lastTransitionTime"] = now
+    starting["status"]["containerStatuses"][0]["started"] = False
+    observed = with_object(with_lost_quorum("a-0", **request("a-2", accepted=accepted)), "pods", starting)
+    observed = with_answer(observed, "a-1", no_response())
+    observed = with_answer(observed, "a-2", leaderless(answer(make_applied(), "a-2")))
+    assert plan_for(observed).rule not in RECOVERY_RULES
+    assert condition(observed, "Progressing")[0] == "PodStarting"
 
 
 def test_a_member_whose_directory_is_empty_is_refused() -> None:
