@@ -21,7 +21,7 @@ from etcd_operator.controllers.cluster.operations.membership.data_loss import (
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
-from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
+from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, is_termination_overdue
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
 from etcd_operator.core.confirmation import earliest_confirmation, is_issued_for, new_confirmation_id
@@ -442,10 +442,13 @@ def _may_prove_empty(state: ClusterState, member: MemberState) -> bool:
 
 def _is_starting(state: ClusterState, member: MemberState) -> bool:
     """Whether etcd is expected to open its data or to exit soon, which shows whether it has any."""
-    pod, now = member.active_pod, state.observed.at
+    pod, now = member.pod, state.observed.at
     if pod is None or member.report is not None or member.placement.is_unavailable or _has_opened_data(member):
         return False
-    if member.cannot_start and member.lasting_problem:
+    if pod.is_terminating:
+        return not is_termination_overdue(pod, now)
+    # An exit for lack of data becomes proof only when the operator has marked the new pod as having the guard.
+    if member.cannot_start and member.lasting_problem and not member.has_problem(Reason.DATA_MISSING):
         return False
     return now - (member.started_at(now) or pod.created_at) < MEMBER_START_TIMEOUT
 

@@ -265,6 +265,28 @@ def test_request_waits_while_a_new_pod_makes_the_quorum_unknown(accepted: bool) 
     assert condition(observed, "Progressing")[0] == "PodStarting"
 
 
+def with_silent_pod(observed: Observation, manifest: Manifest) -> Observation:
+    """Give a-1 this pod, and leave a-2 as the only member that responds."""
+    observed = with_pod(with_object(observed, "pods", manifest), "a-2", ready=False)
+    return with_answer(with_answer(observed, "a-1", None), "a-2", leaderless(answer(make_applied(), "a-2")))
+
+
+@pytest.mark.parametrize(("age_seconds", "reason"), [(3, "PodStarting"), (61, "RecoveryRejected")])
+def test_request_waits_until_a_new_empty_pod_is_marked_as_guarded(age_seconds: int, reason: str) -> None:
+    created = timestamp(NOW - timedelta(seconds=age_seconds))
+    unmarked = pod("a-1", state=terminated(GUARD_ERROR), created=created, ready=False)
+    observed = with_silent_pod(with_lost_quorum("a-0", **request("a-2")), unmarked)
+    assert plan_for(observed).rule not in RECOVERY_RULES
+    assert condition(observed, "Progressing")[0] == reason
+
+
+@pytest.mark.parametrize(("overdue_seconds", "begins"), [(0, False), (31, True)])
+def test_request_waits_for_the_next_pod_of_a_silent_source(overdue_seconds: int, begins: bool) -> None:
+    terminating = pod("a-1", ready=False, deletionTimestamp=timestamp(NOW - timedelta(seconds=overdue_seconds)))
+    observed = with_silent_pod(with_lost_quorum("a-0", **request("a-1", accepted=True)), terminating)
+    assert (plan_for(observed).rule == "begin_recovery") is begins
+
+
 def test_a_member_whose_directory_is_empty_is_refused() -> None:
     observed = down(observation(), "a-0")
     observed = with_pod(observed, "a-1", state=terminated(GUARD_ERROR), ready=False)
