@@ -38,6 +38,7 @@ _ROLLBACK_WAITS = (
 #: The value of `status.rollback`, by the reason of the problem.
 _ROLLBACK_BY_REASON: dict[str, str] = {
     RestoreReason.CANNOT_ROLL_BACK: "Rejected",
+    RestoreReason.CLUSTER_DELETED: "Rejected",
     RestoreReason.ROLLBACK_SKIPPED: "Skipped",
 }
 
@@ -75,7 +76,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         safety_snapshot=snapshot,
         size=Quantity.from_bytes(source.snapshot_bytes) if source and source.snapshot_bytes else None,
         completed_at=previous.completed_at or (progress.since if progress and phase == "Completed" else None),
-        rollback=_ROLLBACK_BY_REASON.get(reason),
+        rollback=_ROLLBACK_BY_REASON.get(reason) if observed.restore.spec.rollback else None,
         conditions=_conditions(observed, phase, reason, message, is_blocked=is_blocked),
     )
 
@@ -106,12 +107,13 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     if status.observed_generation == generation or status.phase is None or restored is None:
         return status
     reason, message = restored.reason, restored.message
+    describes_rollback = reason == RestoreReason.CANNOT_ROLL_BACK or reason in _ROLLBACK_WAITS
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
-    elif status.phase == "Failed" and (status.rollback == "Rejected" or reason in _ROLLBACK_WAITS):
+    elif status.phase == "Failed" and describes_rollback:
         reason = "Failed"
         message = observed.progress.message if observed.progress else "The restore failed."
-    elif status.phase == "Skipped" and reason in _ROLLBACK_WAITS:
+    elif status.phase == "Skipped" and describes_rollback:
         reason, message = RestoreReason.ALREADY_FINISHED, "This object changed no data."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
     update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}

@@ -6,6 +6,7 @@ After it is submitted, the EtcdCluster controller enforces them.
 """
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import describe_inactivity
@@ -50,6 +51,38 @@ def check_same_data(observed: Observation) -> Problem | None:
             "clients can write to it, use spec.bootstrap.from."
         )
     return Problem(reason=RestoreReason.SUPERSEDED, message=message)
+
+
+def check_rollback_has_cluster(observed: Observation) -> Problem | None:
+    """End a rollback whose cluster was deleted, unless it only cancels a restore that has not switched.
+
+    The request and its progress are deleted with the EtcdCluster. Only the restore's own status then shows that it ran.
+    """
+    restore, name = observed.restore, observed.cluster_name
+    if restore.is_for_migration or observed.request or observed.progress:
+        return None
+    if restore.status.phase in FINISHED_RESTORE_PHASES:
+        if observed.cluster is not None:
+            return None  # A recreated EtcdCluster decides whether it still has the previous data.
+        message = f"The rollback cannot run, because EtcdCluster {name} does not exist."
+        if snapshot := restore.status.safety_snapshot:
+            message += f" If you still have EtcdBackup {snapshot}, restore it to get the previous data back."
+        return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
+    was_deleted = observed.cluster is None or observed.is_cluster_newer
+    if not was_deleted or not _is_rollback_in_progress(restore):
+        return None
+    message = (
+        f"EtcdCluster {name} was deleted before the rollback completed. If its volumes were retained, they have either "
+        f"the restored data or the previous data. {_RETRY_HINT}"
+    )
+    return Problem(reason=RestoreReason.CLUSTER_DELETED, message=message)
+
+
+def _is_rollback_in_progress(restore: EtcdRestore) -> bool:
+    """Whether an unfinished restore may have switched and has a rollback, even one that was just withdrawn."""
+    if restore.status.completed_at or restore.status.phase == "RollingBack":
+        return True
+    return restore.spec.rollback and restore.status.phase in ("Stopping", "Starting")
 
 
 def _is_refused(observed: Observation, reason: RestoreReason) -> bool:

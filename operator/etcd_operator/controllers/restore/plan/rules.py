@@ -31,6 +31,11 @@ from etcd_operator.core.steps import Plan, update_metadata
 Outcome = Plan | Problem | None
 Rule = Callable[[Observation], Outcome]
 
+_CANCELED = Problem(
+    reason=RestoreReason.CANCELED,
+    message="No data was restored, because spec.rollback is true. To start the restore, set it to false.",
+)
+
 
 def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
@@ -116,6 +121,8 @@ def _check_cluster_exists(observed: Observation) -> Outcome:
         return None
     if deleted := consent.check_same_data(observed):
         return deleted
+    if observed.restore.spec.rollback and not observed.restore.is_for_migration:
+        return _CANCELED
     message = (
         f"EtcdCluster {observed.cluster_name} does not exist in this namespace. "
         "If you create it, this restore runs while it is still empty."
@@ -165,8 +172,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
         return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
         return snapshot.ensure_for_rollback(observed) or announce(observed) or _submit_rollback(observed)
-    message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
-    return Problem(reason=RestoreReason.CANCELED, message=message)
+    return _CANCELED
 
 
 def _submit_rollback(observed: Observation) -> Plan:
@@ -282,6 +288,7 @@ def _submission_event(observed: Observation, reason: str, message: str) -> Event
 
 
 _RULES: tuple[Rule, ...] = (
+    consent.check_rollback_has_cluster,
     _skip_finished_request,
     consent.check_expiry,
     _check_cluster_exists,
