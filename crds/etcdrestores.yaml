@@ -1014,8 +1014,8 @@ spec:
                   format: date-time
                   maxLength: 64
                 rollback:
-                  description: 'Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous
-                    data. Skipped: this object was recreated with that field set.'
+                  description: 'Why the rollback does not proceed. Rejected: the cluster cannot return to the previous
+                    data, or was deleted. Skipped: this object was recreated with that field set.'
                   type: string
                   enum:
                     - Rejected

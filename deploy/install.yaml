@@ -9705,8 +9705,8 @@ spec:
                 - Skipped
                 type: string
               rollback:
-                description: 'Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous
-                  data. Skipped: this object was recreated with that field set.'
+                description: 'Why the rollback does not proceed. Rejected: the cluster cannot return to the previous
+                  data, or was deleted. Skipped: this object was recreated with that field set.'
                 enum:
                 - Rejected
                 - Skipped

@@ -160,8 +160,8 @@ class EtcdRestoreStatus(ResourceStatus):
     completed_at: Time | None = None
     """Time when the restore completed. Clients can write to the restored data shortly before that."""
     rollback: Literal["Rejected", "Skipped"] | None = None
-    """Why spec.rollback has no effect. Rejected: the cluster cannot return to the previous data. Skipped: this object
-    was recreated with that field set.
+    """Why the rollback does not proceed. Rejected: the cluster cannot return to the previous data, or was deleted.
+    Skipped: this object was recreated with that field set.
     """
     conditions: Conditions = ()
     """Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.

@@ -170,7 +170,7 @@ def backup_progress(backup: EtcdBackup) -> Progress:
 
 def restore_progress(restore: EtcdRestore) -> Progress:
     if restore.status.phase in ("Failed", "Skipped", "Canceled", "RolledBack"):
-        raise OperationError(f"EtcdRestore {restore.metadata.name} did not restore the backup. {_describe(restore)}")
+        raise OperationError(f"EtcdRestore {restore.metadata.name} did not complete. {_describe(restore)}")
     return Progress(_describe(restore), done=restore.status.phase == "Completed")
 
 
@@ -180,5 +180,5 @@ def rollback_progress(restore: EtcdRestore) -> Progress:
     # A Failed restore can still be rolled back, so only the Degraded reason shows that the rollback was rejected.
     rejections = (RestoreReason.CANNOT_ROLL_BACK, RestoreReason.CLUSTER_DELETED, RestoreReason.SUPERSEDED)
     if restore.status.rollback == "Skipped" or (degraded and degraded.reason in rejections):
-        raise OperationError(f"EtcdRestore {restore.metadata.name} was not rolled back. {restore.status.message}")
+        raise OperationError(f"The rollback of {restore.metadata.name} did not complete. {restore.status.message}")
     return Progress(_describe(restore), done=phase in ("RolledBack", "Canceled"))

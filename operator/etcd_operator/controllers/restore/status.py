@@ -86,7 +86,11 @@ def _reported_phase(observed: Observation) -> str:
     progress = observed.progress
     if progress and progress.reason == ROLLBACK_FAILED and not progress.cluster_id:
         return observed.restore.status.phase or "Pending"
-    return progress.phase if progress else "Pending"
+    if progress:
+        return progress.phase
+    # A finished restore keeps its outcome until the EtcdCluster answers the request for a rollback.
+    previous = observed.restore.status.phase
+    return previous if previous in FINISHED_RESTORE_PHASES and not observed.restore.is_for_migration else "Pending"
 
 
 def _expires_at(observed: Observation, phase: str, reason: str) -> datetime | None:
@@ -107,7 +111,9 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     if status.observed_generation == generation or status.phase is None or restored is None:
         return status
     reason, message = restored.reason, restored.message
-    describes_rollback = reason == RestoreReason.CANNOT_ROLL_BACK or reason in _ROLLBACK_WAITS
+    # In a finished restore, only a rollback has an expiry. The deletion of the cluster is an outcome of its own.
+    had_rollback = status.expires_at is not None or status.rollback == "Rejected" or reason in _ROLLBACK_WAITS
+    describes_rollback = had_rollback and reason != RestoreReason.CLUSTER_DELETED
     if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
         reason, message = "Completed", "The backup was restored."
     elif status.phase == "Failed" and describes_rollback:

@@ -105,3 +105,52 @@ def test_canceled_restore_does_not_promise_to_run(world: World) -> None:
     delete_cluster(world)
     run(world, 3)
     assert outcome(world) == ("Canceled", "Canceled")
+    assert "does not exist" in status(world)["message"]
+
+
+def test_waiting_rollback_does_not_run_on_an_adopted_cluster(world: World) -> None:
+    restore(world)
+    cluster_id = world.cluster_id
+    request_rollback(world)
+    reconcile_restores(world)
+    world.store.delete("EtcdCluster", "a", propagation="Orphan")
+    world.settle()
+    world.tick(5)
+    assert_new_cluster_is_left_alone(world, ("Completed", "CannotRollBack"), "Completed")
+    assert world.cluster_id == cluster_id
+
+    request_rollback(world)
+    run(world, 60)
+    assert outcome(world) == ("RolledBack", "RolledBack")
+
+
+@pytest.mark.parametrize("phase", ["Completed", "Failed"])
+@pytest.mark.parametrize("change", ["cluster is recreated", "another restore runs"])
+def test_withdrawn_rollback_keeps_an_outcome_that_the_cluster_no_longer_shows(
+    world: World, phase: str, change: str
+) -> None:
+    restore(world, "missing" if phase == "Failed" else "old")
+    if change == "cluster is recreated":
+        delete_cluster(world)
+        world.apply(spec(members=1))
+    else:
+        world.store.create(restore_manifest("two"))
+    run(world)
+    request_rollback(world)
+    reconcile_restores(world)
+    assert status(world)["phase"] == phase
+    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
+    run(world, 5)
+    assert outcome(world) == (phase, phase)
+    assert "Waiting" not in status(world)["message"]
+
+
+def test_interrupted_restore_is_not_reported_as_rolled_back_on_a_new_cluster(world: World) -> None:
+    restore_without_starting(world)
+    delete_cluster(world)
+    run(world, 3)
+    world.apply(spec(members=1))
+    run(world)
+    request_rollback(world)
+    run(world, 5)
+    assert outcome(world) == ("Failed", "CannotRollBack")

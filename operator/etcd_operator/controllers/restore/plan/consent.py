@@ -56,26 +56,35 @@ def check_same_data(observed: Observation) -> Problem | None:
 def check_rollback_has_cluster(observed: Observation) -> Problem | None:
     """End a rollback whose cluster was deleted, unless it only cancels a restore that has not switched.
 
-    The request and its progress are deleted with the EtcdCluster. Only the restore's own status then shows that it ran.
+    The request is deleted with the EtcdCluster. Unless a new EtcdCluster adopts the members, only the restore's own
+    status then shows that it ran.
     """
     restore, name = observed.restore, observed.cluster_name
-    if restore.is_for_migration or observed.request or observed.progress:
+    if restore.is_for_migration or observed.request:
         return None
+    snapshot = restore.status.safety_snapshot
+    hint = f"If you still have EtcdBackup {snapshot}, restore it to get the previous data back." if snapshot else None
     if restore.status.phase in FINISHED_RESTORE_PHASES:
-        if observed.cluster is not None:
-            return None  # A recreated EtcdCluster decides whether it still has the previous data.
-        message = f"The rollback cannot run, because EtcdCluster {name} does not exist."
-        if snapshot := restore.status.safety_snapshot:
-            message += f" If you still have EtcdBackup {snapshot}, restore it to get the previous data back."
-        return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
-    was_deleted = observed.cluster is None or observed.is_cluster_newer
+        if _existed_at_request(observed):
+            return None
+        cause = f"The rollback cannot run, because EtcdCluster {name} was deleted."
+        return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=sentences(cause, hint))
+    was_deleted = observed.cluster is None or (observed.is_cluster_newer and observed.progress is None)
     if not was_deleted or not _is_rollback_in_progress(restore):
         return None
-    message = (
+    cause = (
         f"EtcdCluster {name} was deleted before the rollback completed. If its volumes were retained, they have either "
-        f"the restored data or the previous data. {_RETRY_HINT}"
+        "the restored data or the previous data."
     )
-    return Problem(reason=RestoreReason.CLUSTER_DELETED, message=message)
+    return Problem(reason=RestoreReason.CLUSTER_DELETED, message=sentences(cause, hint))
+
+
+def _existed_at_request(observed: Observation) -> bool:
+    """Whether the current EtcdCluster object existed when the user made the request."""
+    if observed.cluster is None:
+        return False
+    created_at = observed.cluster.metadata.creation_timestamp
+    return created_at is None or created_at <= observed.requested_at
 
 
 def _is_rollback_in_progress(restore: EtcdRestore) -> bool:

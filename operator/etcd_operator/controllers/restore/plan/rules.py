@@ -31,11 +31,6 @@ from etcd_operator.core.steps import Plan, update_metadata
 Outcome = Plan | Problem | None
 Rule = Callable[[Observation], Outcome]
 
-_CANCELED = Problem(
-    reason=RestoreReason.CANCELED,
-    message="No data was restored, because spec.rollback is true. To start the restore, set it to false.",
-)
-
 
 def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
@@ -122,7 +117,8 @@ def _check_cluster_exists(observed: Observation) -> Outcome:
     if deleted := consent.check_same_data(observed):
         return deleted
     if observed.restore.spec.rollback and not observed.restore.is_for_migration:
-        return _CANCELED
+        message = f"The restore is canceled. EtcdCluster {observed.cluster_name} does not exist. Delete this object."
+        return Problem(reason=RestoreReason.CANCELED, message=message)
     message = (
         f"EtcdCluster {observed.cluster_name} does not exist in this namespace. "
         "If you create it, this restore runs while it is still empty."
@@ -172,7 +168,8 @@ def _plan_rollback(observed: Observation) -> Outcome:
         return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
         return snapshot.ensure_for_rollback(observed) or announce(observed) or _submit_rollback(observed)
-    return _CANCELED
+    message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
+    return Problem(reason=RestoreReason.CANCELED, message=message)
 
 
 def _submit_rollback(observed: Observation) -> Plan:
@@ -185,13 +182,22 @@ def _check_rollback_rejected(observed: Observation) -> Outcome:
     """Report a rollback that the EtcdCluster rejected. A failure with another reason concerns the restore itself."""
     if observed.progress and observed.progress.reason == ROLLBACK_FAILED:
         message = f"The rollback failed: {sentences(observed.progress.message)}"
-    elif observed.restore.status.completed_at and observed.id + ABANDONED_SUFFIX in observed.history:
-        message = f"The rollback failed: EtcdCluster {observed.cluster_name} was created again with other data."
+    elif _may_have_switched_elsewhere(observed):
+        message = f"The rollback failed: EtcdCluster {observed.cluster_name} has no record of the previous data."
     else:
         return None
     if (earlier := observed.earlier_snapshot) and earlier.status.phase == "Completed":
         message += f" To get the previous data back, restore EtcdBackup {earlier.metadata.name}."
     return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
+
+
+def _may_have_switched_elsewhere(observed: Observation) -> bool:
+    """Whether the EtcdCluster takes the restore for one that never ran, although it may have run in a deleted one."""
+    restore = observed.restore
+    if observed.id + ABANDONED_SUFFIX not in observed.history:
+        return False
+    has_ended = restore.status.phase in FINISHED_RESTORE_PHASES and not restore.is_for_migration
+    return restore.status.completed_at is not None or (has_ended and observed.is_cluster_newer)
 
 
 def _report_progress(observed: Observation) -> Outcome:
