@@ -1,7 +1,7 @@
 """Describes the pod that resolves a source, and interprets its result for a restore or a new EtcdCluster."""
 
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pydantic import TypeAdapter
 
@@ -24,6 +24,10 @@ from etcd_operator.core.problem import Problem, sentences
 _IDLE_NOTE = (
     "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
 )
+#: After this time, the status says what to do about a search. It counts from the owner's creation, because a pod that
+#: hangs is replaced.
+_SLOW_SEARCH_THRESHOLD = timedelta(minutes=2)
+_SLOW_NOTE = "If this lasts, check the store and the pod's node. To search again, delete the pod."
 #: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
@@ -105,7 +109,10 @@ def _explain_delay(run: StoreRun, now: datetime) -> str | None:
             "for several minutes. If this takes long, check the names, or specify a backup or a time."
         )
     time = run.task.query.target.time
-    return _IDLE_NOTE if time and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS else None
+    if time and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS:
+        return _IDLE_NOTE
+    requested_at = run.owner.metadata.creation_timestamp or now
+    return _SLOW_NOTE if now - requested_at > _SLOW_SEARCH_THRESHOLD else None
 
 
 def _parse_source(run: StoreRun, result: Succeeded) -> RestoreSource | Problem:

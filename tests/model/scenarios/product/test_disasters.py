@@ -881,3 +881,14 @@ def test_lost_segment_is_not_skipped(world: Simulation, kind: Kind) -> None:
     (nearest,) = recover_from_total_loss(world, kind, FROM_SCHEDULE)
     request(world, kind, nearest)
     assert world.keys("a") == expected
+
+
+def test_rebuild_says_what_to_do_about_a_hanging_search(world: Simulation) -> None:
+    start_production(world)
+    lose_everything(world)
+    world.jobs.hang = True
+    world.user.rebuild("a", {"store": STORE})
+    world.run(5)
+    assert "delete the pod" not in world.status("EtcdCluster", "a")["message"]
+    world.run(5, seconds=60)
+    assert "delete the pod" in world.status("EtcdCluster", "a")["message"]
