@@ -78,10 +78,10 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         phase, code, report = "Succeeded", 0, agent_result(result)
         if data and data.access_denied:
             phase, code, report = "Failed", 1, agent_error(_ACCESS_DENIED_MESSAGE)
-        terminated_state = {"terminated": {"exitCode": code, "message": json.dumps(report)}}
+        terminated = {"exitCode": code, "message": json.dumps(report), "finishedAt": timestamp(clock())}
         pod["status"] |= {
             "phase": phase,
-            "containerStatuses": [{"name": container["name"], "state": terminated_state}],
+            "containerStatuses": [{"name": container["name"], "state": {"terminated": terminated}}],
         }
         return
     commands = {item["name"]: item["command"] for item in pod["spec"]["initContainers"]}

@@ -23,6 +23,8 @@ from etcd_operator.core.problem import sentences
 
 #: How long a pod may take to start before the status refers the user to its events, unless its setup is slow.
 START_TIMEOUT = timedelta(seconds=60)
+#: How long a failed pod is kept, so that the status shows its error.
+RETRY_DELAY = timedelta(seconds=30)
 #: A limit is needed, because users can edit the annotation that lists the containers.
 _MAX_TASK_CONTAINERS = 16
 _MAX_LOG_LINE_CHARS = 500
@@ -85,6 +87,17 @@ def has_finished(pod: Pod) -> bool:
 def has_failed(pod: Pod) -> bool:
     """Whether the pod has finished without completing its task."""
     return has_finished(pod) and not isinstance(helper_status(pod), Succeeded)
+
+
+def last_exit_time(pod: Pod, now: datetime) -> datetime:
+    """Return when a container last exited, or the pod's creation time if no plausible exit is reported."""
+    times = [container.terminated.finished_at for container in pod.containers if container.terminated]
+    return pod.plausible_time(max(filter(None, times), default=None), now)
+
+
+def is_retry_due(pod: Pod, now: datetime) -> bool:
+    """Whether a failed pod may be replaced. The delay begins at the failure, which can come after a long run."""
+    return now - last_exit_time(pod, now) > RETRY_DELAY
 
 
 def has_sidecars(pod: Pod) -> bool:

@@ -337,6 +337,25 @@ def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
     world.close()
 
 
+def test_revision_bump_that_fails_late_is_reported_before_its_retry() -> None:
+    world = cluster_without_quorum(lose_volumes)
+    data = world.etcd.processes["a-2"].data
+    request_recovery(world)
+    run_until(world, lambda: "BumpingRevision" in world.recovery())
+    data.access_denied = True
+    for _ in range(10):  # Each attempt takes minutes.
+        world.tick(120)
+        for _ in range(3):
+            world.reconcile()
+        if "Permission denied" in progressing_message(world):
+            break
+    assert "skipRevisionBump" in progressing_message(world)
+
+    data.access_denied = False
+    run_until(world, world.write)
+    world.close()
+
+
 def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
     world = cluster_without_quorum(lose_volumes)
     cluster_id = world.cluster_id

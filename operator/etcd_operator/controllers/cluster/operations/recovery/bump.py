@@ -7,7 +7,6 @@ cluster ID. The number that is added to the revision is called the bump.
 """
 
 from dataclasses import replace
-from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.helper_pods import diagnose_helper_pod
 from etcd_operator.controllers.cluster.operations.common.revisions import bump_for
@@ -32,13 +31,10 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Fork, Origin
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Succeeded
-from etcd_operator.core.helper.status import has_failed, helper_status
+from etcd_operator.core.helper.status import has_failed, helper_status, is_retry_due
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
-
-#: The minimum age of a failed pod before it is replaced.
-RETRY_INTERVAL = timedelta(seconds=30)
 
 
 def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
@@ -110,7 +106,7 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
         "To finish without the bump, set spec.recovery.skipRevisionBump to true and restart all "
         "kube-apiservers."
     )
-    if has_failed(pod) and pod.age(state.observed.at) > RETRY_INTERVAL:
+    if has_failed(pod) and is_retry_due(pod, state.observed.at):
         return Plan(steps=(Delete.of(pod, f"Retrying the revision bump. {problem}"),), waiting=message)
     return Plan(waiting=message)
 

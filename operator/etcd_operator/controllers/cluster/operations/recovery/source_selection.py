@@ -13,7 +13,6 @@ With acceptDataLoss, the recovery uses the requested member without a comparison
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import timedelta
 
 from etcd_operator.controllers.cluster.operations.common.helper_pods import (
     UNKNOWN_LOG_POSITION,
@@ -32,13 +31,10 @@ from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import l
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.pod import Purpose, task_of
-from etcd_operator.core.helper.status import START_TIMEOUT, has_failed
+from etcd_operator.core.helper.status import START_TIMEOUT, has_failed, is_retry_due
 from etcd_operator.core.kube.pod_setup import setup_time
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
-
-#: The minimum age of a failed pod before it is replaced.
-LOG_READ_RETRY_INTERVAL = timedelta(seconds=30)
 
 
 def is_comparing(state: ClusterState, recovery: Recovery) -> bool:
@@ -98,11 +94,7 @@ def _read_log(state: ClusterState, recovery: Recovery, member: str, pod: Pod | N
     if pod is None:
         manifest = recovery_log_pod(state.applied, recovery, member, state.observed.agent_image)
         return (Apply.of(manifest, f"Reading the log position of {member}."),)
-    if (
-        (has_failed(pod) or log_read_error(pod))
-        and not pod.is_terminating
-        and pod.age(state.observed.at) > LOG_READ_RETRY_INTERVAL
-    ):
+    if (has_failed(pod) or log_read_error(pod)) and not pod.is_terminating and is_retry_due(pod, state.observed.at):
         return (Delete.of(pod, "The pod could not read the log and will be recreated."),)
     return ()
 

@@ -20,7 +20,7 @@ from etcd_operator.core.backup.restore_history import Origin, inherited_entries,
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
-from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.helper.status import helper_status, last_exit_time
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, Pod
 from etcd_operator.core.problem import sentences
@@ -161,8 +161,7 @@ def describe_unrelated_backup(state: ClusterState) -> str | None:
 
 def next_retry_time(pod: Pod, restore: PendingRestore, now: datetime) -> datetime:
     """Return when a failed staging or relay pod may be replaced."""
-    finish_times = [container.terminated.finished_at for container in pod.containers if container.terminated]
-    last = pod.plausible_time(max(filter(None, finish_times), default=None), now)
+    last = last_exit_time(pod, now)
     if restore.for_migration:
         return last + STAGING_BACKOFF.minimum  # Clients may be waiting. The migration limits the retries.
     return last + STAGING_BACKOFF.after(last - datetime.fromisoformat(restore.since))

@@ -5,7 +5,6 @@ permission to create claims or to read StorageClasses.
 """
 
 from dataclasses import replace
-from datetime import timedelta
 
 from etcd_operator.api.cluster.spec import StorageSpec
 from etcd_operator.controllers.cluster.operations.common.admission import with_checks
@@ -42,11 +41,8 @@ from etcd_operator.controllers.cluster.resources.stateful_set import (
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import wanted_storage
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.helper.pod import Purpose, helper_pod
-from etcd_operator.core.helper.status import has_failed
+from etcd_operator.core.helper.status import has_failed, is_retry_due
 from etcd_operator.core.kube.names import SETTINGS_DIGEST, Manifest
-
-#: The minimum age of a failed pod before it is replaced.
-CHECK_RETRY_INTERVAL = timedelta(seconds=30)
 
 
 def check_new_volumes(state: ClusterState) -> Plan | None:
@@ -62,7 +58,7 @@ def check_new_volumes(state: ClusterState) -> Plan | None:
         return None
     if not is_needed or pod is not volume_check_pod(state):
         return Plan.of(Delete.of(pod, "The check of the volume is no longer needed."))
-    if has_failed(pod) and pod.age(state.observed.at) > CHECK_RETRY_INTERVAL:
+    if has_failed(pod) and is_retry_due(pod, state.observed.at):
         return Plan.of(Delete.of(pod, "The check of the volume failed, and will be repeated."))
     return None
 
