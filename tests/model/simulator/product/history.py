@@ -233,7 +233,8 @@ class History:
         world = self._world
         world.faults.end_all()
         scene.edit(paused=False, hibernation={"enabled": False, "force": False})
-        if not world.run_until_idle():
+        # A refusal changes for as long as one of its candidates stores new writes.
+        if not world.run_until_idle() and not self._follow_refusal(scene, "EtcdCluster", scene.cluster):
             self._skip_failing_revision_bump(scene)
         self._recover_as_advised(scene)
         if is_terminating(world.store.get("EtcdCluster", scene.cluster)):

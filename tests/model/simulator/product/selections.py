@@ -57,7 +57,8 @@ class SelectionCheck:
             return ""
         switched = self._unstarted_switch(current)
         if self._selected.refusal:
-            return self._find_missing_candidate(switched or expected)
+            is_continued = not switched and self._offers_successor(current, expected)
+            return "" if is_continued else self._find_missing_candidate(switched or expected)
         actual = self._point_of(self._selected.backup, self._selected.revision)
         if switched and actual != switched:
             return f"the members were switched to {switched}, but {actual} was selected"
@@ -163,6 +164,16 @@ class SelectionCheck:
         choices = [*(item.chosen_at for item in self._timelines), *timelines.accepted.values()]
         is_left = any(earlier in (item.parent, item.replaced) for item in timelines.by_id.values())
         return not is_left and not any(time and time >= earlier.started_at for time in choices)
+
+    def _offers_successor(self, current: Timeline, expected: Point) -> bool:
+        """Whether a candidate is the latest point of a failover that has all writes of the expected point."""
+        points = [self._point_of(*candidate) for candidate in candidates_in(self._selected.refusal)]
+        return any(
+            self._is_latest_of(successor, point)
+            for successor in self._successors(current)
+            if dict(successor.ancestry()).get(expected.timeline, 0) >= expected.revision
+            for point in points
+        )
 
     def _find_missing_candidate(self, expected: Point) -> str:
         message = self._selected.refusal

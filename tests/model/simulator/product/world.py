@@ -84,6 +84,8 @@ class ProductWorld:
         self.bucket = ObjectStore(self.kubernetes.backups, self._clock)
         if production:
             self.bucket.share_objects_of(production.bucket)
+            # The checks in each site judge selections by what all sites have staged.
+            self.kubernetes.backups.sources = production.kubernetes.backups.sources
         self.recorders = Recorders(self.kubernetes, self.bucket)
         self.downloads = Downloads(self.store, self.bucket)
         self.kubernetes.backups.download = self.downloads.stage
