@@ -337,7 +337,7 @@ def test_clients_cannot_write_before_the_revision_is_bumped() -> None:
     world.close()
 
 
-def test_revision_bump_that_fails_late_is_reported_before_its_retry() -> None:
+def test_revision_bump_that_fails_late_is_reported_throughout_its_retries() -> None:
     world = cluster_without_quorum(lose_volumes)
     data = world.etcd.processes["a-2"].data
     request_recovery(world)
@@ -349,7 +349,11 @@ def test_revision_bump_that_fails_late_is_reported_before_its_retry() -> None:
             world.reconcile()
         if "Permission denied" in progressing_message(world):
             break
-    assert "skipRevisionBump" in progressing_message(world)
+    for _ in range(15):
+        assert all(text in progressing_message(world) for text in ("Permission denied", "skipRevisionBump"))
+        world.tick(10)
+        for _ in range(5):
+            world.reconcile()
 
     data.access_denied = False
     run_until(world, world.write)

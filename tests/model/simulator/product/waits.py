@@ -5,9 +5,8 @@ The checks compare each waiting object's conditions with the obstacles that real
 
 from collections.abc import Iterator
 
-from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.kube.views import KubeObject, Pod
+from etcd_operator.core.kube.views import KubeObject
 from model.simulator.advice import messages_of, names_next_step
 from model.simulator.kubernetes import ATTACH_ERROR
 from model.simulator.product.promises import require
@@ -16,8 +15,6 @@ from support.manifests import is_terminating
 
 #: Step lengths in seconds that add up to more than the longest deadline of a wait, which is 30 minutes.
 _STEPS_PAST_ALL_DEADLINES = (1, 1, 5, 30, 30, 60, 60, 120, 300, 300, 600, 600, 5, 5, 30)
-#: A simulated pod starts and ends within this time.
-_ATTEMPT_SECONDS = 5
 #: The phases in which an object waits for nothing, although it is not Ready.
 _FINAL_PHASES = {"Completed", "Failed", "RolledBack", "Hibernated"}
 
@@ -29,8 +26,6 @@ def check_waits(world: ProductWorld) -> None:
     for seconds in _STEPS_PAST_ALL_DEADLINES:
         world.step(seconds)
     world.run_until_idle()
-    if _has_unfinished_recovery_pod(world):
-        world.run(_ATTEMPT_SECONDS)  # A recovery retries without end. Its status shows the error between the attempts.
     obstacles = set(_obstacles(world))
     waiting = [raw for raw in world.own_objects() if _is_waiting(raw)]
     explained = [raw for raw in waiting if names_next_step(raw) or any(word in messages_of(raw) for word in obstacles)]
@@ -43,11 +38,6 @@ def check_waits(world: ProductWorld) -> None:
         require(
             5, is_explained, f"{raw['kind']} {raw['metadata']['name']} names none of {obstacles}:\n{messages_of(raw)}"
         )
-
-
-def _has_unfinished_recovery_pod(world: ProductWorld) -> bool:
-    pods = (Pod(raw) for raw in world.store.all("Pod") if raw["metadata"]["name"].endswith("-recovery"))
-    return any(not has_finished(pod) for pod in pods)
 
 
 def _is_waiting(raw: Manifest) -> bool:

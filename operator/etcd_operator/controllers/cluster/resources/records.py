@@ -161,6 +161,8 @@ class Recovery:
     #: From BumpingRevision on: the directory that receives a copy of the member's data, and the copy's revision bump.
     directory_id: DirectoryId | Literal[""] = ""
     revision_bump: int = 0
+    #: During BumpingRevision: why the previous pod failed. The status shows it while the next pod runs.
+    last_error: str = ""
 
     @property
     def active(self) -> bool:

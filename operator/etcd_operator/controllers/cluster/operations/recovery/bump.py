@@ -36,6 +36,11 @@ from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
+_SKIP_ADVICE = (
+    "Changes to the storage settings apply only after the recovery. To finish without the bump, set "
+    "spec.recovery.skipRevisionBump to true and restart all kube-apiservers."
+)
+
 
 def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
     """Record the directory for the copy and the size of the bump, once the source member is the only member."""
@@ -100,15 +105,15 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
     problem = diagnose_helper_pod(state, recovery.member, pod)
     if not problem:
         progress = state.observed.staging_progress.get(pod.name)
-        return Plan(waiting=sentences(_describe_stage(recovery), str(progress or "")))
-    message = (
-        f"{_describe_stage(recovery)} {problem} Changes to the storage settings apply only after the recovery. "
-        "To finish without the bump, set spec.recovery.skipRevisionBump to true and restart all "
-        "kube-apiservers."
-    )
-    if has_failed(pod) and is_retry_due(pod, state.observed.at):
-        return Plan(steps=(Delete.of(pod, f"Retrying the revision bump. {problem}"),), waiting=message)
-    return Plan(waiting=message)
+        previous = f"The previous attempt failed: {recovery.last_error} {_SKIP_ADVICE}" if recovery.last_error else None
+        return Plan(waiting=sentences(_describe_stage(recovery), str(progress or ""), previous))
+    message = f"{_describe_stage(recovery)} {problem} {_SKIP_ADVICE}"
+    if not has_failed(pod) or not is_retry_due(pod, state.observed.at):
+        return Plan(waiting=message)
+    reason = f"Retrying the revision bump. {problem}"
+    if recovery.last_error != problem:
+        return record_applied_state(replace(state.applied, recovery=replace(recovery, last_error=problem)), reason)
+    return Plan(steps=(Delete.of(pod, reason),), waiting=message)
 
 
 def _cluster_after_bump(state: ClusterState, recovery: Recovery, origin: Origin | None) -> AppliedCluster:
@@ -138,7 +143,7 @@ def _finish(applied: AppliedCluster, recovery: Recovery) -> Plan:
     reason = f"Member {recovery.member} is now the only member. The others will be added as new members."
     if not recovery.revision_bump:
         reason += " The revision was not bumped, so restart all kube-apiservers that use this cluster."
-    return record_applied_state(replace(applied, recovery=replace(recovery, phase="Completed")), reason)
+    return record_applied_state(replace(applied, recovery=replace(recovery, phase="Completed", last_error="")), reason)
 
 
 def _describe_stage(recovery: Recovery) -> str:
