@@ -154,3 +154,13 @@ def test_interrupted_restore_is_not_reported_as_rolled_back_on_a_new_cluster(wor
     request_rollback(world)
     run(world, 5)
     assert outcome(world) == ("Failed", "CannotRollBack")
+
+
+def test_running_rollback_does_not_continue_on_an_adopted_cluster(world: World) -> None:
+    restore(world)
+    request_rollback(world)
+    run(world, until=lambda: status(world)["phase"] == "RollingBack")
+    world.store.delete("EtcdCluster", "a", propagation="Orphan")
+    world.settle()
+    world.tick(5)
+    assert_new_cluster_is_left_alone(world, ("Failed", "ClusterDeleted"), "ClusterDeleted")

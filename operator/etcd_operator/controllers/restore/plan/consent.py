@@ -68,15 +68,26 @@ def check_rollback_has_cluster(observed: Observation) -> Problem | None:
         if _existed_at_request(observed):
             return None
         cause = f"The rollback cannot run, because EtcdCluster {name} was deleted."
+        if observed.cluster is not None:
+            cause = (
+                f"The rollback did not run, because EtcdCluster {name} was created again after the request. "
+                "To try again, set spec.rollback to false, wait for the status, and set it to true."
+            )
         return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=sentences(cause, hint))
-    was_deleted = observed.cluster is None or (observed.is_cluster_newer and observed.progress is None)
-    if not was_deleted or not _is_rollback_in_progress(restore):
+    if not _was_cluster_deleted(observed) or not _is_rollback_in_progress(restore):
         return None
     cause = (
         f"EtcdCluster {name} was deleted before the rollback completed. If its volumes were retained, they have either "
         "the restored data or the previous data."
     )
     return Problem(reason=RestoreReason.CLUSTER_DELETED, message=sentences(cause, hint))
+
+
+def _was_cluster_deleted(observed: Observation) -> bool:
+    """Whether the EtcdCluster that worked on an unfinished restore is gone."""
+    if observed.cluster is None or (observed.is_cluster_newer and observed.progress is None):
+        return True
+    return observed.restore.spec.rollback and not _existed_at_request(observed)
 
 
 def _existed_at_request(observed: Observation) -> bool:
