@@ -1,7 +1,7 @@
 """Describes the pod that resolves a source, and interprets its result for a restore or a new EtcdCluster."""
 
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from pydantic import TypeAdapter
 
@@ -24,10 +24,7 @@ from etcd_operator.core.problem import Problem, sentences
 _IDLE_NOTE = (
     "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
 )
-#: After this time, the status says what to do about a search. It counts from the owner's creation, because a pod that
-#: hangs is replaced.
-_SLOW_SEARCH_THRESHOLD = timedelta(minutes=2)
-_SLOW_NOTE = "If this lasts, check the store and the pod's node. To search again, delete the pod."
+_SLOW_NOTE = "If this takes minutes, check the store and the pod's node, then delete the pod to search again."
 #: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
@@ -101,7 +98,7 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     )
 
 
-def _explain_delay(run: StoreRun, now: datetime) -> str | None:
+def _explain_delay(run: StoreRun, now: datetime) -> str:
     assert isinstance(run.task, SelectionPod)
     if run.task.query.deletion:
         return (
@@ -111,8 +108,7 @@ def _explain_delay(run: StoreRun, now: datetime) -> str | None:
     time = run.task.query.target.time
     if time and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS:
         return _IDLE_NOTE
-    requested_at = run.owner.metadata.creation_timestamp or now
-    return _SLOW_NOTE if now - requested_at > _SLOW_SEARCH_THRESHOLD else None
+    return _SLOW_NOTE
 
 
 def _parse_source(run: StoreRun, result: Succeeded) -> RestoreSource | Problem:

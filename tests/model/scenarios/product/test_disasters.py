@@ -888,7 +888,5 @@ def test_rebuild_says_what_to_do_about_a_hanging_search(world: Simulation) -> No
     lose_everything(world)
     world.jobs.hang = True
     world.user.rebuild("a", {"store": STORE})
-    world.run(5)
-    assert "delete the pod" not in world.status("EtcdCluster", "a")["message"]
     world.run(5, seconds=60)
     assert "delete the pod" in world.status("EtcdCluster", "a")["message"]
