@@ -233,8 +233,7 @@ class History:
         world = self._world
         world.faults.end_all()
         scene.edit(paused=False, hibernation={"enabled": False, "force": False})
-        # A refusal changes for as long as one of its candidates stores new writes.
-        if not world.run_until_idle() and not self._follow_refusal(scene, "EtcdCluster", scene.cluster):
+        if not world.run_until_idle() and not self._follow_changing_refusal(scene):
             self._skip_failing_revision_bump(scene)
         self._recover_as_advised(scene)
         if is_terminating(world.store.get("EtcdCluster", scene.cluster)):
@@ -274,6 +273,14 @@ class History:
             self._world.user.restore(scene.new_name("chosen"), source, safetySnapshot=scene.chance())
         self._world.settle()
         return True
+
+    def _follow_changing_refusal(self, scene: Scene) -> bool:
+        """Answer a refusal, whose message changes as long as a candidate stores writes. Return False without one."""
+        if not self._world.user.candidates("EtcdCluster", scene.cluster):
+            return False
+        writes = [write for _ in range(10) for write in self._world.step()]
+        assert all("status" in write for write in writes), f"the operator keeps writing: {writes}"
+        return self._follow_refusal(scene, "EtcdCluster", scene.cluster)
 
     def _skip_failing_revision_bump(self, scene: Scene) -> None:
         """Follow the status's advice. The operator retries a bump without end if its source has lost the data."""

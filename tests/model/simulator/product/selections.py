@@ -166,13 +166,14 @@ class SelectionCheck:
         return not is_left and not any(time and time >= earlier.started_at for time in choices)
 
     def _offers_successor(self, current: Timeline, expected: Point) -> bool:
-        """Whether a candidate is the latest point of a failover that has all writes of the expected point."""
+        """Whether a candidate is the latest point of a failover that has all writes and keys of the expected point."""
         points = [self._point_of(*candidate) for candidate in candidates_in(self._selected.refusal)]
         return any(
             self._is_latest_of(successor, point)
             for successor in self._successors(current)
             if dict(successor.ancestry()).get(expected.timeline, 0) >= expected.revision
             for point in points
+            if point and expected.timeline.keys_at(expected.revision) <= point.timeline.keys_at(point.revision)
         )
 
     def _find_missing_candidate(self, expected: Point) -> str:
