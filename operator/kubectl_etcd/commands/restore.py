@@ -76,7 +76,10 @@ def roll_back(
     restores = objects.list_for(kubectl, EtcdRestore, name)
     restore = next((entry for entry in restores if latest and entry.request_id == latest.id), None)
     if restore is None:
-        raise CommandError(f"EtcdCluster {name} has no EtcdRestore that can be rolled back.")
+        raise CommandError(
+            f"EtcdCluster {name} has no EtcdRestore that can be rolled back. To undo an earlier restore, find its "
+            f"safety snapshot with 'kubectl etcd backups {name}', and restore that."
+        )
     if restore_name not in (None, restore.metadata.name):
         raise CommandError(f"Only the latest restore, {restore.metadata.name}, can be rolled back.")
     if restore.status.phase == "RolledBack":

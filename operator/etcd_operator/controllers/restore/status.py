@@ -118,7 +118,9 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
         reason, message = "Completed", "The backup was restored."
     elif status.phase == "Failed" and describes_rollback:
         reason = "Failed"
-        message = observed.progress.message if observed.progress else "The restore failed."
+        message = "The restore or its rollback did not complete. Check the cluster's data."
+        if observed.progress and observed.progress.phase == "Failed":
+            message = observed.progress.message
     elif status.phase == "Skipped" and describes_rollback:
         reason, message = RestoreReason.ALREADY_FINISHED, "This object changed no data."
     refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)

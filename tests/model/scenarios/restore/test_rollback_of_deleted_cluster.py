@@ -7,11 +7,13 @@ import pytest
 from model.scenarios.builders_restore import cluster_with_backup, spec
 from model.scenarios.restore.test_consent import (
     begin_rollback_with_snapshot,
+    complete_announcements,
     reason,
     reconcile_restores,
     request_rollback,
     restore_without_starting,
     run,
+    set_field_time,
     status,
 )
 from model.scenarios.restore.test_recreated_objects import restore_manifest
@@ -164,3 +166,33 @@ def test_running_rollback_does_not_continue_on_an_adopted_cluster(world: World) 
     world.settle()
     world.tick(5)
     assert_new_cluster_is_left_alone(world, ("Failed", "ClusterDeleted"), "ClusterDeleted")
+
+    world.apply(spec(members=1, paused=True))
+    for rollback in (True, False):
+        world.edit("EtcdRestore", "one", {"spec": {"rollback": rollback}})
+        run(world, 3)
+    assert "did not complete" in status(world)["message"]
+
+
+def test_later_edit_does_not_renew_a_rollback_for_an_adopted_cluster(world: World) -> None:
+    restore(world)
+    request_rollback(world)
+    reconcile_restores(world)
+    world.store.delete("EtcdCluster", "a", propagation="Orphan")
+    world.settle()
+    world.apply(spec(members=1))
+    world.settle()
+    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})  # The same client changes a label.
+    assert_new_cluster_is_left_alone(world, ("Completed", "CannotRollBack"), "Completed")
+
+
+def test_interrupted_rollback_names_its_own_safety_snapshot(world: World) -> None:
+    restore(world)
+    snapshot = begin_rollback_with_snapshot(world)["metadata"]["name"]
+    world.set_backup_status(snapshot, phase="Completed")
+    run(world, 3)
+    complete_announcements(world)
+    run(world, until=lambda: status(world)["phase"] == "RollingBack")
+    delete_cluster(world)
+    run(world, 3)
+    assert snapshot in status(world)["message"]

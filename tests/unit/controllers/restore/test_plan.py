@@ -65,7 +65,10 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
-@pytest.mark.parametrize(("state", "message"), [("Failed", "Cluster progress."), ("", "The restore failed.")])
+@pytest.mark.parametrize(
+    ("state", "message"),
+    [("Failed", "Cluster progress."), ("", "The restore or its rollback did not complete. Check the cluster's data.")],
+)
 def test_failure_is_reported_again_when_a_rejected_rollback_is_unset(state: str, message: str) -> None:
     rejection = {**CONDITION, "reason": "CannotRollBack", "message": "The cluster was paused."}
     status = {"phase": "Failed", "rollback": "Rejected", "observedGeneration": 0, "conditions": [rejection]}

@@ -80,6 +80,8 @@ def check_rollback_has_cluster(observed: Observation) -> Problem | None:
         f"EtcdCluster {name} was deleted before the rollback completed. If its volumes were retained, they have either "
         "the restored data or the previous data."
     )
+    if restore.spec.rollback and restore.spec.safety_snapshot and restore.status.completed_at:
+        cause += f" If EtcdBackup {observed.snapshot_name} has completed, it has the writes since the restore."
     return Problem(reason=RestoreReason.CLUSTER_DELETED, message=sentences(cause, hint))
 
 
@@ -91,11 +93,15 @@ def _was_cluster_deleted(observed: Observation) -> bool:
 
 
 def _existed_at_request(observed: Observation) -> bool:
-    """Whether the current EtcdCluster object existed when the user made the request."""
+    """Whether the current EtcdCluster object existed when the user asked for the rollback."""
     if observed.cluster is None:
         return False
+    status, requested_at = observed.restore.status, observed.requested_at
+    if status.expires_at and status.rollback != "Rejected":  # A rejection changes the expiry.
+        # Any later edit by the same client advances `requested_at`. The recorded expiry keeps the original time.
+        requested_at = status.expires_at - observed.lifetime.as_timedelta()
     created_at = observed.cluster.metadata.creation_timestamp
-    return created_at is None or created_at <= observed.requested_at
+    return created_at is None or created_at <= requested_at
 
 
 def _is_rollback_in_progress(restore: EtcdRestore) -> bool:
