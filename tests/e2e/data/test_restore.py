@@ -2,6 +2,7 @@
 
 import json
 import re
+from functools import partial
 
 import pytest
 
@@ -82,6 +83,28 @@ def test_requests_from_a_pause_do_not_run_after_an_operator_outage(etcd: Etcd, s
         "first",
         what="the rejection of the rollback",
     )
+    assert etcd.read("greeting") == "after"
+
+
+@pytest.mark.alone
+def test_rollback_does_not_continue_on_a_recreated_cluster(etcd: Etcd, s3: S3Server) -> None:
+    kubectl = partial(etcd.cluster.kubectl, "-n", etcd.namespace)
+    etcd.create(members=1)
+    request = {"clusterRef": {"name": "a"}, "from": location_of(etcd, s3, back_up_greeting(etcd, s3))}
+    restore(etcd, "first", **request, safetySnapshot=False)
+    wait_restore_state(etcd, "first", "Completed")
+    kubectl("create", "quota", "none", "--hard=pods=0")
+    kubectl("patch", "etcdrestore/first", "--type=merge", "-p", '{"spec": {"rollback": true}}')
+    wait_restore_state(etcd, "first", "RollingBack")
+    with suspend_operator(etcd.cluster):
+        kubectl("delete", "etcd/a", "--cascade=orphan")
+        kubectl("delete", "quota/none")
+        etcd.apply(members=1)
+        etcd.put("greeting", "after")
+        # This advances the time at which managedFields says that spec.rollback was set.
+        kubectl("patch", "etcdrestore/first", "--type=merge", "-p", '{"metadata": {"labels": {"chart": "v2"}}}')
+    assert "was deleted" in wait_restore_state(etcd, "first", "Failed")["message"]
+    etcd.wait_reconciled()
     assert etcd.read("greeting") == "after"
 
 
