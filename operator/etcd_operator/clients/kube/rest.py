@@ -36,17 +36,24 @@ class RestClient(RESTClientObject):  # type: ignore[misc]
         """Send a request, encoding `body` as JSON."""
         if self.pool_manager is None:
             self.pool_manager = self._create_pool_manager()
-        response = await self.pool_manager.request(
-            method,
-            url,
-            headers=headers,
-            data=None if body is None else dumps(body),
-            timeout=_request_timeout,
-            allow_redirects=False,
-            server_hostname=self.configuration.tls_server_name or None,
-            proxy=self.proxy or None,
-            proxy_headers=self.proxy_headers,
-        )
+        session = self.pool_manager
+        try:
+            response = await session.request(
+                method,
+                url,
+                headers=headers,
+                data=None if body is None else dumps(body),
+                timeout=_request_timeout,
+                allow_redirects=False,
+                server_hostname=self.configuration.tls_server_name or None,
+                proxy=self.proxy or None,
+                proxy_headers=self.proxy_headers,
+            )
+        except AssertionError as error:
+            # Reloading the credentials closes the session. aiohttp fails an assertion if it was about to connect.
+            if session.closed:
+                raise aiohttp.ClientConnectionError("the session was closed") from error
+            raise
         return RESTResponse(response)
 
 
