@@ -223,6 +223,16 @@ class EtcdRestore(CustomResource):
         return f"{self.metadata.name}-{hashlib.sha256('/'.join(names).encode()).hexdigest()[:8]}"
 
     @property
+    def is_finished(self) -> bool:
+        """Whether the status is final, regardless of later changes to the EtcdCluster."""
+        status = self.status
+        if status.phase not in FINISHED_RESTORE_PHASES:
+            return False
+        if not self.spec.rollback or status.phase == "RolledBack" or status.rollback == "Skipped":
+            return True
+        return status.rollback == "Rejected" and status.observed_generation == self.metadata.generation
+
+    @property
     def is_for_migration(self) -> bool:
         """Whether an EtcdMigration created this restore, which then loads an exact copy of the migration's source."""
         if self.status.phase is not None:  # Unlike the status, the annotation can be edited.

@@ -14,6 +14,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.kube.names import Manifest
@@ -53,6 +54,7 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
         zones=_optional("zones", zones.result, unreadable),
         backups=_optional("backups", lambda: related.list_for_cluster(EtcdBackup), unreadable),
         schedules=_optional("schedules", lambda: related.list_for_cluster(EtcdBackupSchedule), unreadable),
+        restores=_optional("restores", lambda: related.list_for_cluster(EtcdRestore), unreadable),
         migrations=_optional("migrations", lambda: related.list_for_cluster(EtcdMigration), unreadable),
         bindings=None if None in groups and not bindings else bindings,
         operators=_optional("operator health", operators.result, unreadable),
@@ -112,7 +114,13 @@ class _Related:
         self._kubectl = kubectl
         self._cluster = cluster.metadata
         self._batch: list[Manifest] | None = None
-        kinds: list[type[objects.Resource]] = [EtcdBackup, EtcdBackupSchedule, EtcdMigration, ApiServerBinding]
+        kinds: list[type[objects.Resource]] = [
+            EtcdBackup,
+            EtcdBackupSchedule,
+            EtcdRestore,
+            EtcdMigration,
+            ApiServerBinding,
+        ]
         if cluster.status.access_control:
             kinds.append(EtcdCluster)
         with suppress(KubectlError):

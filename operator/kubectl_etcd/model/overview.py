@@ -10,6 +10,7 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.conditions import STALE_REASONS, as_json, find_condition
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT, Manifest
@@ -36,6 +37,7 @@ class Overview:
     zones: Mapping[str, str | None] | None = None
     backups: Sequence[EtcdBackup] | None = None
     schedules: Sequence[EtcdBackupSchedule] | None = None
+    restores: Sequence[EtcdRestore] | None = None
     migrations: Sequence[EtcdMigration] | None = None
     bindings: Sequence[ApiServerBinding] | None = None
     operators: Sequence[Workload] | None = None
@@ -107,6 +109,11 @@ def failed_backup(overview: Overview) -> EtcdBackup | None:
     return newest if newest and newest.status.phase == "Failed" else None
 
 
+def active_restores(overview: Overview) -> list[EtcdRestore]:
+    """Return the EtcdRestores that can still replace the data. The cluster's status lacks those that wait."""
+    return [item for item in overview.restores or () if not item.is_finished and item.status.phase != "Canceled"]
+
+
 def next_steps(overview: Overview) -> list[NextStep]:
     """Return the commands to run next. Commands that only read come before commands that can lose data."""
     cluster = overview.cluster
@@ -123,6 +130,8 @@ def next_steps(overview: Overview) -> list[NextStep]:
         steps.append(("Withdraw the request to hibernate", f"etcd resume {name}"))
     unfinished = [entry.metadata.name for entry in overview.migrations or () if entry.status.phase != "Completed"]
     steps += [("Inspect the migration", f"etcd migrate status {migration}") for migration in unfinished]
+    restores = [entry.metadata.name for entry in active_restores(overview)]
+    steps += [("Inspect the restore", f"describe etcdrestore {restore}") for restore in restores]
     if cluster.status.phase in _PHASES_IN_PROGRESS:
         steps.append(("Follow the progress", f"etcd status {name} --watch"))
     elif Reason.UNEXPECTED_DATA in reasons and cluster.status.bootstrap is None:
@@ -233,6 +242,8 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
         return  # The data may be intact, and the status says how to repair the volume.
     if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover {name}"):
         yield "Only if the failed members cannot return, recover from a survivor", command
+    if active_restores(overview):
+        return  # Another restore would only wait for that one.
     # A schedule's store can have backups even if all EtcdBackups were lost.
     if overview.schedules or latest_backup(overview.backups or ()):
         # A restore waits for its safety snapshot unless a member responds, or all volumes are empty.
@@ -252,6 +263,7 @@ def as_document(overview: Overview) -> Manifest:
         "zones": dict(overview.zones or {}),
         "lastBackup": _summary(backup) if backup else None,
         "schedules": [_summary(schedule) for schedule in overview.schedules or ()],
+        "restores": [_summary(restore) for restore in active_restores(overview)],
         "migrations": [_summary(migration) for migration in overview.migrations or ()],
         "bindings": [_summary(binding) for binding in overview.bindings or ()],
         "nextSteps": [asdict(step) for step in next_steps(overview)],
@@ -263,6 +275,8 @@ def as_list_item(overview: Overview) -> Manifest:
     return {**_summary(overview.cluster), "stale": stale_reasons(overview), "unreadable": dict(overview.unreadable)}
 
 
-def _summary(resource: EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdMigration | ApiServerBinding) -> Manifest:
+def _summary(
+    resource: EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdMigration | ApiServerBinding,
+) -> Manifest:
     metadata = resource.metadata
     return {"name": metadata.name, "namespace": metadata.namespace, "status": as_json(resource.status)}

@@ -12,6 +12,7 @@ from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
 from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, CertificateStatus, MemberStatus
 from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.conditions import find_condition
 from kubectl_etcd.model.backups import latest_backup, taken_at
@@ -20,6 +21,7 @@ from kubectl_etcd.model.members import has_client_tls, names_of
 from kubectl_etcd.model.overview import (
     NextStep,
     Overview,
+    active_restores,
     alarms,
     failed_backup,
     next_steps,
@@ -118,6 +120,8 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
         yield "Failed backup", _related(backup)
     for schedule in overview.schedules or ():
         yield "Schedule", _related(schedule)
+    for restore in active_restores(overview):
+        yield "Restore", _related(restore)
     for migration in overview.migrations or ():
         yield "Migration", _related(migration)
     for binding in overview.bindings or ():
@@ -242,7 +246,7 @@ def _last_backup(overview: Overview) -> Text:
     return Text(", ".join(str(detail) for detail in details if detail))
 
 
-def _related(resource: EtcdBackup | EtcdBackupSchedule | EtcdMigration | ApiServerBinding) -> Text:
+def _related(resource: EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdMigration | ApiServerBinding) -> Text:
     text = Text(f"{resource.metadata.name}, ") + phase_text(resource.status.phase)
     ready = find_condition(resource.status.conditions, "Ready")
     is_well = resource.status.phase in ("Active", "Bound", "Completed") and (ready is None or ready.status == "True")

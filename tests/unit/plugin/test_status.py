@@ -7,12 +7,13 @@ import pytest
 from rich.console import Console
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.views import Workload
 from kubectl_etcd import terminal
 from kubectl_etcd.model.overview import Overview, next_steps
 from kubectl_etcd.model.status_view import cluster_view, list_view
-from support import schedules
+from support import restores, schedules
 from support.plugin import NOW, backup, certificate, cluster, condition, healthy_status, lost_quorum_status, pods
 
 HEALTHY = Overview(
@@ -151,6 +152,29 @@ def test_quorum_loss_suggests_the_safest_command_first(last_member: str, medium:
     lost = cluster({"storage": {"medium": medium}}, **lost_quorum_status(last_member))
     commands = [step.command.split() for step in next_steps(replace(HEALTHY, cluster=lost))]
     assert [words[2] for words in commands if words[1] == "etcd"] == expected
+
+
+@pytest.mark.parametrize(
+    ("phase", "rollback", "is_shown"),
+    [
+        ("Snapshotting", False, True),
+        (None, False, True),
+        ("Completed", True, True),
+        ("Completed", False, False),
+        ("Failed", False, False),
+        ("Canceled", True, False),
+    ],
+)
+def test_waiting_restore_is_shown_instead_of_suggesting_another(
+    phase: str | None, rollback: bool, is_shown: bool
+) -> None:
+    not_ready = condition("Ready", "Snapshotting")
+    status = {"phase": phase, "message": "The snapshot hangs.", "conditions": [not_ready]} if phase else {}
+    restore = EtcdRestore.model_validate(restores.manifest(status=status, rollback=rollback))
+    text = show(cluster=cluster(**lost_quorum_status("DataMissing")), restores=[restore])
+    assert ("The snapshot hangs." in text) == (is_shown and phase is not None)
+    assert (f"describe etcdrestore {restore.metadata.name}" in text) == is_shown
+    assert ("kubectl etcd restore a --latest" in text) != is_shown
 
 
 def test_restore_is_suggested_although_the_etcdbackups_were_lost() -> None:

@@ -20,7 +20,6 @@ from etcd_operator.controllers.restore.plan.announcement import find_due_announc
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
-    is_finished,
     is_marked_finished,
     other_restore_ids,
 )
@@ -37,7 +36,7 @@ _UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backu
 def is_finalized(restore: EtcdRestore) -> bool:
     """Whether the restore is finished and needs no further write."""
     return (
-        is_finished(restore)
+        restore.is_finished
         and is_marked_finished(restore)
         and restore.status.observed_generation == restore.metadata.generation
         and RESTORE_FINALIZER not in restore.metadata.finalizers

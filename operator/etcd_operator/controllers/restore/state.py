@@ -193,7 +193,7 @@ class Observation:
     @property
     def has_ended(self) -> bool:
         """Whether the restore is finished or deleted, so that only its cleanup remains."""
-        return is_finished(self.restore) or self.restore.metadata.deletion_timestamp is not None
+        return self.restore.is_finished or self.restore.metadata.deletion_timestamp is not None
 
     @property
     def is_failure_unrecorded(self) -> bool:
@@ -228,16 +228,6 @@ def stalled_since(backup: EtcdBackup) -> datetime | None:
     if complete and (backup.status.phase == "Pending" or complete.reason in STALLED_BACKUP_REASONS):
         return complete.last_transition_time
     return None
-
-
-def is_finished(restore: EtcdRestore) -> bool:
-    """Return whether the status is final, regardless of later changes to the EtcdCluster."""
-    status = restore.status
-    if status.phase not in FINISHED_RESTORE_PHASES:
-        return False
-    if not restore.spec.rollback or status.phase == "RolledBack" or status.rollback == "Skipped":
-        return True
-    return status.rollback == "Rejected" and status.observed_generation == restore.metadata.generation
 
 
 def is_marked_finished(restore: EtcdRestore) -> bool:

@@ -13,12 +13,7 @@ from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupScheduleSpec
 from etcd_operator.controllers.restore.plan.consent import check_cluster_active, check_expiry, check_same_data
 from etcd_operator.controllers.restore.plan.rules import plan_restore
-from etcd_operator.controllers.restore.state import (
-    Observation,
-    describe_blocking_restore,
-    is_finished,
-    other_restore_ids,
-)
+from etcd_operator.controllers.restore.state import Observation, describe_blocking_restore, other_restore_ids
 from etcd_operator.controllers.restore.status import build_status, refresh_finished_status
 from etcd_operator.core.backup.encryption import MAX_IDENTITIES, IdentitySecret
 from etcd_operator.core.kube.conditions import as_json
@@ -228,7 +223,7 @@ def test_refused_rollback_ends_from_any_intermediate_state(intermediate: str) ->
     )
     result = build_status(observed, plan_restore(observed).problem)
     assert result.phase == "Completed"
-    assert is_finished(observed.restore.model_copy(update={"status": result}))
+    assert observed.restore.model_copy(update={"status": result}).is_finished
 
 
 def test_unreported_restore_failure_is_not_a_rejected_rollback() -> None:
@@ -345,7 +340,7 @@ def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], clus
     result = build_status(observed, plan_restore(observed).problem)
     conditions = {condition.type: condition.status for condition in result.conditions}
     assert (result.phase, conditions) == ("Skipped", {"Restored": "False", "Degraded": "False", "Ready": "False"})
-    assert is_finished(observed.restore.model_copy(update={"status": result}))
+    assert observed.restore.model_copy(update={"status": result}).is_finished
 
 
 def test_rollback_failure_after_cutover_is_not_reported_as_restored() -> None:
@@ -354,7 +349,7 @@ def test_rollback_failure_after_cutover_is_not_reported_as_restored() -> None:
     observed = restore_observation(target, rollback=True, status={"phase": "RollingBack", "completedAt": NOW})
     result = build_status(observed, plan_restore(observed).problem)
     assert (result.phase, result.conditions[0].status) == ("Failed", "False")
-    assert is_finished(observed.restore.model_copy(update={"status": result}))
+    assert observed.restore.model_copy(update={"status": result}).is_finished
 
 
 def test_rejected_rollback_write_keeps_finished_phase() -> None:

@@ -14,7 +14,7 @@ from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent, snapshot
 from etcd_operator.controllers.restore.plan.announcement import announce, describe_skipped_stores
 from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
-from etcd_operator.controllers.restore.state import Observation, is_finished, is_marked_finished
+from etcd_operator.controllers.restore.state import Observation, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for, version_problem
@@ -57,7 +57,7 @@ def _plan_end(observed: Observation) -> Plan:
     if observed.is_failure_unrecorded:
         return _record_failure(observed)
     steps = (set_request(observed, None),) if observed.request else ()
-    annotations = {FINISHED_REQUEST: restore.request_id} if is_finished(restore) else {}
+    annotations = {FINISHED_REQUEST: restore.request_id} if restore.is_finished else {}
     return Plan(
         steps=(*steps, *update_metadata(restore, annotations=annotations, finalizers={RESTORE_FINALIZER: False}))
     )
