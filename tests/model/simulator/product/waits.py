@@ -60,7 +60,8 @@ def _obstacles(world: ProductWorld) -> Iterator[str]:
     words = {
         "slow": etcd.fsync_seconds,
         "permission denied": any(data.access_denied for volume in volumes for data in volume.directories.values()),
-        ATTACH_ERROR: kubernetes.attach_time,
+        ATTACH_ERROR: kubernetes.attach_time and kubernetes.warns_while_attaching,
+        "waiting for its volumes": kubernetes.attach_time and not kubernetes.warns_while_attaching,
         "DNS": etcd.is_dns_down,
         "quota": kubernetes.max_claims is not None,
         "store": not world.bucket.is_up,
