@@ -67,7 +67,8 @@ def _find_stores(
     """Yield each store with the settings of the pods that write to it. Those most likely to work are first."""
     if observed.snapshot and observed.snapshot.status.phase == "Completed":  # It would be its store's latest point.
         yield observed.snapshot.spec.store, helper_settings(cluster), cluster.network
-    for spec in sorted(observed.schedules.values(), key=lambda spec: spec.suspend):
+    schedules = sorted(observed.schedules.values(), key=lambda spec: spec.suspend)
+    for spec in [observed.last_backup.spec] if observed.last_backup else schedules:
         helpers = HelperSpec() if backup_settings_problems(spec.helpers, spec.store) else spec.helpers
         network = cluster.network if may_have_egress_rules(helpers, cluster.network) else None
         yield spec.store, layer_settings(helper_settings(cluster), helpers), network
