@@ -103,6 +103,14 @@ rules:
   verbs:
   - list
   - create
+- apiGroups:
+  - ''
+  resources:
+  - configmaps
+  resourceNames:
+  - kube-root-ca.crt
+  verbs:
+  - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

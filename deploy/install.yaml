@@ -1429,6 +1429,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeDrill:
+                              description: Whether its data was recently copied from one Kubernetes cluster to another,
+                                as in a drill or a failover.
+                              type: boolean
                             mayBeReplaced:
                               description: Whether a restore or rollback was announced for this data, and the store
                                 does not show its outcome.
@@ -1453,8 +1457,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       histories:
-                        description: The histories that have data and that nothing has superseded, oldest first.
-                          Normally there is one.
+                        description: The histories that have data and that nothing has superseded. Normally there
+                          is one.
                         items:
                           description: The last point that can be restored from a history or a backup.
                           properties:
@@ -1479,6 +1483,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeDrill:
+                              description: Whether its data was recently copied from one Kubernetes cluster to another,
+                                as in a drill or a failover.
+                              type: boolean
                             mayBeReplaced:
                               description: Whether a restore or rollback was announced for this data, and the store
                                 does not show its outcome.
@@ -1503,7 +1511,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       omittedHistories:
-                        description: Number of earlier histories that are not listed.
+                        description: Number of further histories that are not listed.
                         type: integer
                       time:
                         description: Time when the operator received the summary.
@@ -2428,6 +2436,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeDrill:
+                              description: Whether its data was recently copied from one Kubernetes cluster to another,
+                                as in a drill or a failover.
+                              type: boolean
                             mayBeReplaced:
                               description: Whether a restore or rollback was announced for this data, and the store
                                 does not show its outcome.
@@ -2452,8 +2464,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       histories:
-                        description: The histories that have data and that nothing has superseded, oldest first.
-                          Normally there is one.
+                        description: The histories that have data and that nothing has superseded. Normally there
+                          is one.
                         items:
                           description: The last point that can be restored from a history or a backup.
                           properties:
@@ -2478,6 +2490,10 @@ spec:
                               format: date-time
                               maxLength: 64
                               type: string
+                            mayBeDrill:
+                              description: Whether its data was recently copied from one Kubernetes cluster to another,
+                                as in a drill or a failover.
+                              type: boolean
                             mayBeReplaced:
                               description: Whether a restore or rollback was announced for this data, and the store
                                 does not show its outcome.
@@ -2502,7 +2518,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       omittedHistories:
-                        description: Number of earlier histories that are not listed.
+                        description: Number of further histories that are not listed.
                         type: integer
                       time:
                         description: Time when the operator received the summary.
@@ -10512,6 +10528,14 @@ rules:
   verbs:
   - list
   - create
+- apiGroups:
+  - ''
+  resources:
+  - configmaps
+  resourceNames:
+  - kube-root-ca.crt
+  verbs:
+  - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

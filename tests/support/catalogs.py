@@ -109,6 +109,6 @@ def accepted(cluster_id: str, minute: int) -> tuple[str, ...]:
 
 
 def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:
-    """Return the heads that have data and are not the cluster's present timeline, oldest first."""
+    """Return the heads that have data and are not the cluster's present timeline."""
     timelines = Timelines.of(catalog, cluster)
     return [head for head in timelines.heads() if timelines.has_data(head) and head.cluster_id != cluster.cluster_id]

@@ -29,6 +29,8 @@ class StoredPoint(ApiModel):
     """Whether the history has stored nothing, so that the point is the one that it started with."""
     may_be_replaced: bool | None = None
     """Whether a restore or rollback was announced for this data, and the store does not show its outcome."""
+    may_be_drill: bool | None = None
+    """Whether its data was recently copied from one Kubernetes cluster to another, as in a drill or a failover."""
 
 
 _Points = Annotated[tuple[StoredPoint, ...], Truncated(8), Field(json_schema_extra=ATOMIC)]
@@ -40,8 +42,8 @@ class CatalogSummary(ApiModel):
     time: Time
     """Time when the operator received the summary."""
     histories: _Points | None = None
-    """The histories that have data and that nothing has superseded, oldest first. Normally there is one."""
+    """The histories that have data and that nothing has superseded. Normally there is one."""
     omitted_histories: int | None = None
-    """Number of earlier histories that are not listed."""
+    """Number of further histories that are not listed."""
     held_backups: _Points | None = None
     """Backups whose data the latest point of the only history may lack."""

@@ -26,6 +26,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Conflict, KubeError, LeadershipLost, NotFound, TooLarge
 from etcd_operator.clients.kube.events import EventRecorder
 from etcd_operator.clients.kube.resources import OWN_KINDS
+from etcd_operator.clients.kube.site import Site
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.clients.prober import Prober
 from etcd_operator.clients.progress import ProgressFetcher, ProgressReader, fetch_progress
@@ -166,6 +167,11 @@ class Context:
             progress=self.progress,
             operator_namespace=self.settings.pod_namespace,
         )
+
+    @cached_property
+    def site(self) -> Site:
+        """The Kubernetes cluster, as backups name it."""
+        return Site(self.kube, self.settings.lease_namespace)
 
     @cached_property
     def agent_image(self) -> AgentImage:

@@ -1,6 +1,7 @@
-"""A cluster comes back in a new namespace that has nothing but the store's Secrets."""
+"""A cluster comes back with nothing but the store's Secrets."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,7 +18,8 @@ from e2e.framework.backups import (
     wait_backup_state,
     wait_restore_state,
 )
-from e2e.framework.cluster import Etcd, fresh_namespace
+from e2e.framework.cluster import OPERATOR, Etcd, Manifest, fresh_namespace, suspend_operator
+from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 
 pytestmark = pytest.mark.slow
 
@@ -64,6 +66,29 @@ def test_backups_are_listed_verified_and_restored_from_the_store_alone(
         result = plugin.try_run("backups", "--store", file, "--verify=Checksum")
         assert result.returncode == 1
         assert "1 of 2 backups cannot be restored" in result.stderr
+
+
+def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server) -> None:
+    """The drill has the original's name and prefix, and the original stores nothing after it."""
+    source: Manifest = {"store": store_of(etcd, s3)}
+    apply_s3_secrets(etcd, s3)
+    for name, bootstrap in (("original", {}), ("drill", {"from": source})):
+        etcd.create(members=1, bootstrap=bootstrap, deletionPolicy="Delete")
+        etcd.put("writer", name)
+        apply_backup(etcd, name, source["store"])
+        wait_backup_state(etcd, name, "Completed")
+        etcd.cluster.delete("etcdbackups", etcd.namespace, name)
+        etcd.delete()
+        etcd.cluster.wait_until_gone("persistentvolumeclaims", etcd.namespace, labels=etcd.labels)
+        with suspend_operator(etcd.cluster):  # Kubernetes creates it again, so that this counts as another site.
+            etcd.cluster.delete("configmaps", OPERATOR, ROOT_CA_CONFIG_MAP)
+
+    etcd.apply(members=1, bootstrap={"from": source})
+    message = etcd.wait_condition("BackupUnavailable", "2 histories", timeout=90)
+    assert re.search(r"a drill or a failover\): from.name drill ", message), message
+    revision = re.findall(r"keys: from.name original and from.revision (\d+)", message)[0]
+    etcd.create(members=1, bootstrap={"from": {**source, "name": "original", "revision": int(revision)}})
+    assert etcd.read("writer") == "original"
 
 
 def limit_cpu(etcd: Etcd) -> None:

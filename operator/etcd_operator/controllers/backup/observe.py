@@ -31,6 +31,7 @@ class Observer:
         self._kube = context.kube
         self._cache = context.cache
         self._images = context.agent_image
+        self._site = context.site
         self._operator_namespace = context.settings.pod_namespace
         self._progress = context.progress
 
@@ -136,6 +137,7 @@ class Observer:
         return replace(
             observed,
             image=await self._images.name(),
+            site=await self._site.id(),
             cluster=await self._get_cluster(observed),
             claim_exists=claim is not None,
             secrets=secrets,

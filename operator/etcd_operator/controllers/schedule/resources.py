@@ -9,7 +9,6 @@ from dataclasses import asdict, replace
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.backup.restore_history import cluster_id_entries
 from etcd_operator.core.backup.store_access import (
     AGENT_USER,
     ETCD_CLIENT_PATH,
@@ -69,7 +68,7 @@ def recorder_deployment(
 
     Args:
         url: That of the cluster's client Service, which stays the same in all operations.
-        history: The cluster's restore history. A switch to other data starts a new pod, while the members start.
+        history: The history entries to store. A switch to other data starts a new pod, while the members start.
     """
     spec, metadata, has_tls = schedule.spec, _metadata(schedule, cluster), url.startswith("https://")
     task = RecorderTask(
@@ -80,7 +79,7 @@ def recorder_deployment(
         certificate=ETCD_CLIENT_PATH if has_tls else "",
         recipients=spec.recipients,
         interval_seconds=spec.continuous.interval.total_seconds(),
-        history=tuple(sorted(cluster_id_entries(history))),
+        history=tuple(sorted(history)),
     )
     access = with_mounted_credentials(store_access(spec.store, schedule.metadata.name), spec.store)
     access = with_etcd_client(access, spec.cluster_ref.name, has_tls=has_tls)

@@ -14,6 +14,8 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
 from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
+
+Only a store has the entries `CLUSTER_ID.SITE/site`. SITE is a Kubernetes cluster in which that etcd has run.
 """
 
 import re
@@ -28,6 +30,7 @@ REPLACED_SUFFIX = "/replaced"
 SOURCE_SUFFIX = "/source"
 ACCEPTED_SUFFIX = "/accepted"
 ORIGIN_SUFFIX = "/origin"
+SITE_SUFFIX = "/site"
 UNKNOWN_PARENT_PREFIX = "unknown-"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
@@ -187,6 +190,22 @@ def origins(history: Iterable[str]) -> dict[str, Origin]:
         for match in filter(None, map(_ORIGIN.fullmatch, history))
         if int(match[2]) < int(match[3])
     }
+
+
+def with_site(history: Collection[str], site: str, cluster_id: str | None = None) -> frozenset[str]:
+    """Add the entries that place `cluster_id` and the child of each fork in the site, unless that is ""."""
+    cluster_ids = filter(None, (cluster_id, *(fork.child for fork in forks(history))))
+    return frozenset(history).union(f"{item}.{site}{SITE_SUFFIX}" for item in cluster_ids if site)
+
+
+def sites(history: Iterable[str]) -> dict[str, set[str]]:
+    """Return the sites in a history by etcd cluster ID. A cluster whose volumes were moved has several."""
+    by_cluster: dict[str, set[str]] = {}
+    for entry in history:
+        if entry.endswith(SITE_SUFFIX):
+            cluster_id, _, site = entry.removesuffix(SITE_SUFFIX).partition(".")
+            by_cluster.setdefault(cluster_id, set()).add(site)
+    return by_cluster
 
 
 def acceptances(history: Iterable[str]) -> list[Acceptance]:

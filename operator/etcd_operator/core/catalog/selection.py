@@ -104,6 +104,7 @@ class Candidate:
         is_time_exact: False for a revision in the middle of the recording, whose time only its segment shows.
         may_be_replaced: A restore or rollback was announced for this data, and its outcome is unknown.
         is_announced_source: It is what such a restore or rollback was returning to.
+        may_be_drill: Its data has passed through a possible drill. See `timelines`.
     """
 
     cluster_id: str
@@ -117,6 +118,7 @@ class Candidate:
     is_time_exact: bool = True
     may_be_replaced: bool = False
     is_announced_source: bool = False
+    may_be_drill: bool = False
 
     @classmethod
     def of(cls, point: Point) -> Self:
@@ -189,6 +191,7 @@ def _last_candidates(catalog: Catalog, timelines: Timelines, head: Timeline) -> 
     if point is None:
         return [Candidate(cluster_id=head.cluster_id, time=head.last_time)]
     *sources, last = _candidates_for(point, _find_replacements(catalog, timelines, head, point))
+    last = replace(last, may_be_drill=bool(timelines.drills_behind(head)))
     return [*reversed(sources), last]  # If there is too little room, the first ones are omitted.
 
 
@@ -210,7 +213,7 @@ def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]
 def describe_candidates(candidates: Iterable[Candidate], query: Query, *, omitted: int = 0) -> str:
     """Describe each candidate, and how to restore it."""
     descriptions = (_describe_candidate(candidate, query) for candidate in candidates)
-    return sentences(*descriptions, f"To see {omitted} more, list the store's backups." if omitted else None)
+    return sentences(*descriptions, f"To see {omitted} more, use `kubectl etcd backups`." if omitted else None)
 
 
 def schedule_restore_command(namespace: str, cluster: str, schedule: str) -> str:
@@ -231,6 +234,8 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
     if candidate.is_safety_snapshot:
         facts += ", a safety snapshot"
     facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
+    if candidate.may_be_drill:
+        facts += ", copied from one Kubernetes cluster to another (a drill or a failover)"
     if candidate.may_be_replaced:
         facts += ", which a restore may have replaced"
     if candidate.is_announced_source:
@@ -361,7 +366,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     if len(heads) > 1:
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
-            f"The store has {len(heads)} histories, and none continues another. Choose one.",
+            f"The store has {len(heads)} histories, and each could be the latest. Choose one.",
             describe_histories(catalog, query, heads),
         )
     ancestry = timelines.ancestry(heads[0]) if heads else []
@@ -512,6 +517,8 @@ def _concerns_another_head(timelines: Timelines, announcement: Announcement) -> 
     heads, announced = timelines.heads(), timelines.find(announcement.cluster_id)
     if announced in heads:
         return True
+    if announcement.cluster_id == UNKNOWN_CLUSTER_ID:  # A bootstrap is announced with the time of its fork.
+        return any(fork.time == announcement.requested_at for head in heads for fork in timelines.drills_behind(head))
     was_replaced = any(announcement.cluster_id in former_cluster_ids(item) for item in timelines.histories.values())
     has_ended = was_replaced or (announced is not None and timelines.has_ended(announced))
     return has_ended and any(timelines.has_existed_since(head, announcement.requested_at) for head in heads)

@@ -17,7 +17,7 @@ MAX_HELD: Final = 2
 
 
 def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_bytes: int = 3000) -> dict[str, Any]:
-    """Return the heads that have data, and the held backups. If they do not fit, the oldest heads are only counted.
+    """Return the heads that have data, and the held backups. If they do not fit, the first heads are only counted.
 
     The cluster's own head is included, because it becomes another history if the EtcdCluster is created again.
     """
@@ -46,4 +46,4 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
 def _row(candidate: Candidate, last_time: datetime, *, is_stored: bool = True) -> list[Any]:
     times = int(last_time.timestamp()), int(candidate.time.timestamp())
     point = candidate.name, candidate.revision, candidate.keys, candidate.needs_replay
-    return [candidate.cluster_id, *times, *point, is_stored, candidate.may_be_replaced]
+    return [candidate.cluster_id, *times, *point, is_stored, candidate.may_be_replaced, candidate.may_be_drill]

@@ -9,19 +9,31 @@ timeline that its data comes from. A timeline has *ended* if one of these is tru
   again, as from Git after the next disaster, keeps the time of its first use.
 - It has stored nothing, and its EtcdCluster has forked again. That fork names the parent, which had the same data.
 
+A child in another *site* (Kubernetes cluster) is a *possible drill*, whose parent may merely not have been backed up
+since. Neither its start nor the restores of its descendants end a timeline of another site. That doubt lasts until the
+user accepts one of its backups, or for `MAX_DRILL_DURATION`. The child's own EtcdCluster never has it.
+
 A timeline that has not ended is a *head*. "The latest" has a meaning only if there is one head. Revisions of different
 timelines are never compared, because the revision bump of a restore follows the clock.
 """
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime
-from functools import lru_cache
-from itertools import groupby
+from datetime import datetime, timedelta
+from functools import cached_property, lru_cache
+from itertools import chain, groupby, takewhile
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import Acceptance, Fork, acceptances, forks, former_cluster_ids
+from etcd_operator.core.backup.restore_history import (
+    Acceptance,
+    Fork,
+    acceptances,
+    forks,
+    former_cluster_ids,
+    sites,
+    source_cluster_ids,
+)
 from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
 from etcd_operator.core.continuous.segments import (
     Recording,
@@ -31,6 +43,10 @@ from etcd_operator.core.continuous.segments import (
     timeline_of,
 )
 from etcd_operator.core.kube.timestamps import parse_timestamp
+
+#: A copy has taken over once it or a descendant has stored a file this long after its start, and after the last file of
+#: its original. An original that is still running takes a backup in that time even on a monthly schedule.
+MAX_DRILL_DURATION = timedelta(days=32)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -92,7 +108,7 @@ class Ancestor:
         )
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True)
 class Timelines:
     """The timelines of a catalog, and how they are related.
 
@@ -125,14 +141,15 @@ class Timelines:
         return cls(all=tuple(ordered), histories=histories, known=known)
 
     def heads(self) -> list[Timeline]:
-        """Return the timelines that could be the latest.
+        """Return the timelines that could be the latest. Copies precede their originals, and then the oldest is first.
 
         A cluster that was created again and is still empty does not compete with data, unless the user has accepted
         it. Nor does a child that has stored nothing, unless it has taken the place of its parent.
         """
         open_timelines = [timeline for timeline in self.all if not self.has_ended(timeline)]
         heads = [timeline for timeline in open_timelines if timeline.is_stored or self._has_taken_over(timeline)]
-        return [head for head in heads if self.has_data(head) or self.accepted_at(head)] or heads[-1:]
+        heads = [head for head in heads if self.has_data(head) or self.accepted_at(head)] or heads[-1:]
+        return sorted(heads, key=lambda head: len(self.drills_behind(head)), reverse=True)
 
     def has_data(self, timeline: Timeline) -> bool:
         """Whether the timeline has stored keys, or has inherited those of a parent."""
@@ -140,10 +157,11 @@ class Timelines:
 
     def ancestry(self, timeline: Timeline) -> list[Ancestor]:
         """Return the timeline, and then those that its data comes from, as far as they are known."""
-        ancestors = [Ancestor(timeline=timeline)]
+        ancestors, names = [Ancestor(timeline=timeline)], {timeline.name}
         while (fork := self._fork_of(ancestors[-1].timeline)) and (parent := self.find(fork.parent)):
-            if any(ancestor.timeline == parent for ancestor in ancestors):  # Anyone who can write to the store can lie.
+            if parent.name in names:  # Anyone who can write to the store can lie.
                 break
+            names.add(parent.name)
             ancestors.append(Ancestor(timeline=parent, revision=fork.revision))
         return ancestors
 
@@ -165,6 +183,12 @@ class Timelines:
         choices = (choice for history in self.histories.values() for choice in _choices(history))
         return max((choice.time for choice in choices if choice.cluster_id in cluster_ids), default=None)
 
+    def drills_behind(self, timeline: Timeline) -> list[Fork]:
+        """Return the possible drills that the timeline's data has passed through since the user last accepted it."""
+        cluster_ids = (ancestor.timeline.cluster_id for ancestor in self.ancestry(timeline))
+        unaccepted = takewhile(lambda cluster_id: cluster_id not in self._accepted_while_running, cluster_ids)
+        return [self._possible_drills[cluster_id] for cluster_id in unaccepted if cluster_id in self._possible_drills]
+
     def has_ended(self, timeline: Timeline) -> bool:
         if (timeline.cluster_id, timeline.cluster) == (self.known.cluster_id, self.known.key):
             return False
@@ -175,15 +199,72 @@ class Timelines:
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
         if is_own and timeline.cluster_id in former_cluster_ids(history):
             return True
+        successions = [fork for fork in _forks(history) if self._can_end(fork.child, timeline)]
         times = []
         # A child with another name succeeds its parent only in its own eyes. To others, it may be a mere copy.
         if is_own or cluster == self.known.key:
-            times += [fork.time for fork in _forks(history) if fork.parent == timeline.cluster_id]
+            times += [fork.time for fork in successions if fork.parent == timeline.cluster_id]
         if is_own:
-            times += [choice.time for choice in _choices(history) if choice.cluster_id != timeline.cluster_id]
+            times += [choice.time for choice in _choices(history) if self._can_end(choice.cluster_id, timeline)]
         if is_own and not timeline.is_stored:
-            times += [fork.time for fork in _forks(history) if fork.time > timeline.last_time]
+            times += [fork.time for fork in successions if fork.time > timeline.last_time]
         return any(timeline.last_time <= time for time in times)
+
+    def _can_end(self, cluster_id: str, timeline: Timeline) -> bool:
+        """Whether a fork to that etcd cluster, or a choice of it, counts against the timeline."""
+        if cluster_id in self._drill_ids and self._has_run_elsewhere(timeline.cluster_id, than=cluster_id):
+            return False
+        return cluster_id != timeline.cluster_id
+
+    @cached_property
+    def _possible_drills(self) -> dict[str, Fork]:
+        """The recent forks into another Kubernetes cluster, by their child. Each is a drill or a failover."""
+        return {
+            fork.child: fork
+            for cluster, history in self.histories.items()
+            for fork in _forks(history)
+            if self._has_run_elsewhere(fork.parent, than=fork.child)
+            and not self._has_led_to_known_cluster(cluster, fork)
+            and not self._has_outlasted_parent(fork)
+        }
+
+    @cached_property
+    def _drill_ids(self) -> frozenset[str]:
+        return frozenset(item.cluster_id for item in self.all if self._possible_drills and self.drills_behind(item))
+
+    @cached_property
+    def _accepted_while_running(self) -> frozenset[str]:
+        """The cluster IDs with an accepted backup, as opposed to a choice that came with their restore."""
+        return frozenset(
+            choice.cluster_id
+            for cluster, history in self.histories.items()
+            for choice in acceptances(history)
+            if not _came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
+        )
+
+    def _has_run_elsewhere(self, cluster_id: str, *, than: str) -> bool:
+        """Whether the store shows that etcd cluster in a site in which it does not show the other one."""
+        return not self._sites.get(cluster_id, set()) <= self._sites.get(than, set())
+
+    @cached_property
+    def _sites(self) -> dict[str, set[str]]:
+        return sites(chain.from_iterable(self.histories.values()))
+
+    def _has_led_to_known_cluster(self, cluster: str, fork: Fork) -> bool:
+        history = self.known.history
+        return cluster == self.known.key and (fork.entry in history or fork.child in source_cluster_ids(history))
+
+    def _has_outlasted_parent(self, fork: Fork) -> bool:
+        parent = self.find(fork.parent)
+        since = max(fork.time, parent.last_time) if parent else fork.time
+        return self._last_times_with_descendants.get(fork.child, since) - since >= MAX_DRILL_DURATION
+
+    @cached_property
+    def _last_times_with_descendants(self) -> dict[str, datetime]:
+        # The timelines are sorted by time, so the last value for each cluster ID is the latest.
+        return {
+            item.timeline.cluster_id: timeline.last_time for timeline in self.all for item in self.ancestry(timeline)
+        }
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
         ancestors = [ancestor.timeline for ancestor in self.ancestry(timeline)[1:]]
@@ -192,11 +273,18 @@ class Timelines:
         return bool(parents) and self.has_ended(parents[0]) and self._is_ended_by(timeline.cluster, parents[0])
 
     def _fork_of(self, timeline: Timeline) -> Fork | None:
-        history = self.histories.get(timeline.cluster, frozenset())
-        return next((fork for fork in _forks(history) if fork.child == timeline.cluster_id), None)
+        return self._forks_by_child.get(timeline.cluster, {}).get(timeline.cluster_id)
+
+    @cached_property
+    def _forks_by_child(self) -> dict[str, dict[str, Fork]]:
+        return {cluster: {fork.child: fork for fork in _forks(history)} for cluster, history in self.histories.items()}
 
     def find(self, cluster_id: str) -> Timeline | None:
-        return next((timeline for timeline in self.all if timeline.cluster_id == cluster_id), None)
+        return self._by_cluster_id.get(cluster_id)
+
+    @cached_property
+    def _by_cluster_id(self) -> dict[str, Timeline]:
+        return {timeline.cluster_id: timeline for timeline in reversed(self.all)}
 
 
 @lru_cache(maxsize=16)  # Each timeline asks several times.
@@ -211,11 +299,15 @@ def _choices(history: frozenset[str]) -> list[Acceptance]:
     choices = []
     for choice in sorted(acceptances(history), key=lambda choice: choice.time):
         fork = fork_of.get(choice.cluster_id)
-        if fork and choice.time <= fork.time:
+        if fork and _came_with(choice, fork):
             choices.append(replace(choice, time=first_times.setdefault((fork.parent, fork.revision), choice.time)))
         else:
             choices.append(choice)
     return choices
+
+
+def _came_with(choice: Acceptance, fork: Fork | None) -> bool:
+    return fork is not None and choice.time <= fork.time
 
 
 def has_recorded_writes(recording: Recording, timeline: str) -> bool:

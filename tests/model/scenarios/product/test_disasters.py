@@ -241,12 +241,65 @@ def test_schedule_reports_the_other_writer(world: Simulation, source: Manifest |
 
 
 @with_and_without_recording
+@as_restore_and_bootstrap
+@pytest.mark.parametrize("point", ["latest", "older backup", "chosen"])
+@pytest.mark.sampled(every=5)
+def test_drill_does_not_win_if_production_has_stored_nothing_since(
+    world: Simulation, point: str, kind: Kind, is_recorded: bool
+) -> None:
+    start_production(world, is_recorded=is_recorded)
+    expected, production_id = write_and_store(world), cluster_id(world)
+    world.user.edit(*SCHEDULE, suspend=True)
+    world.settle()
+    first = world.bucket.history[0].manifest
+    points: dict[str, Manifest] = {
+        "latest": {},
+        "older backup": {"name": first.name},
+        "chosen": {"name": first.name, "revision": first.revision},
+    }
+    world.user.specs[SCHEDULE] = world.user.specs[SCHEDULE] | {"suspend": False}
+    drill(world, FROM_SCHEDULE | points[point])
+    world.close_other_sites()
+    candidates = recover_from_total_loss(world, kind, FROM_SCHEDULE)
+    assert len(candidates) == 2
+    assert request(world, kind, candidate_of(world, candidates, production_id)) == []
+    assert world.keys("a") == expected
+
+
+def test_drill_that_rehearses_a_restore_of_a_chosen_point_does_not_win(world: Simulation) -> None:
+    start_production(world)
+    expected, production_id = write_and_store(world), cluster_id(world)
+    lose_everything(world)
+    site = drill(world)
+    base = world.bucket.backups[backups_of(world, cluster_id(site))[-1]].manifest
+    site.user.restore("a-back", FROM_SCHEDULE | {"name": base.name, "revision": base.revision})
+    world.run(40, seconds=3)
+    assert site.is_ready("EtcdRestore", "a-back"), site.describe()
+    world.close_other_sites()
+    candidates = request(world, "EtcdCluster", FROM_SCHEDULE)
+    assert request(world, "EtcdCluster", candidate_of(world, candidates, production_id)) == []
+    assert world.keys("a") == expected
+
+
+def test_drill_without_a_backup_of_its_own_does_not_win(world: Simulation) -> None:
+    start_production(world)
+    lose_everything(world)
+    world.open_site("a", FROM_SCHEDULE).jobs.are_backups_slow = True
+    world.run(40, seconds=3)
+    world.close_other_sites()
+    assert len(request(world, "EtcdCluster", FROM_SCHEDULE)) == 2
+
+
+@with_and_without_recording
 @pytest.mark.slow
-def test_failover_is_the_latest(world: Simulation, is_recorded: bool) -> None:
+def test_accepted_failover_is_the_latest(world: Simulation, is_recorded: bool) -> None:
     start_production(world, is_recorded=is_recorded)
     lose_everything(world)
     site = drill(world)
     site.applications.clear()
+    world.run(10, seconds=3)
+    assert site.is_ready(*SCHEDULE), site.describe()
+    site.user.accept_last_backup("a")
     world.wait_for_scheduled_backups(1)
     expected = site.keys("a")
     world.close_other_sites()
@@ -617,6 +670,29 @@ def test_store_of_a_suspended_schedule_learns_of_an_import(world: Simulation) ->
     world.user.edit(*SCHEDULE, suspend=True)
     replace_data_without_a_backup(world, "import")
     assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
+
+
+@pytest.mark.parametrize("operation", ["older backup", "import", "rollback"])
+def test_store_of_manual_backups_learns_of_a_switch(world: Simulation, operation: str) -> None:
+    world.user.create_cluster("a")
+    world.settle()
+    for name in ("a-first", "a-second"):
+        world.user.fill("a", 20)
+        world.user.back_up(name)
+        world.settle()
+    if operation == "import":
+        world.user.restore_foreign_data("a-back", keys=9, is_import=True, safetySnapshot=False)
+    else:
+        world.user.restore("a-back", {"backupRef": {"name": "a-first"}}, safetySnapshot=False)
+    world.settle()
+    if operation == "rollback":
+        world.user.back_up("a-third")
+        world.settle()
+        world.user.edit("EtcdRestore", "a-back", rollback=True)
+        world.settle()
+    world.faults.lose_all_objects()
+    world.run(2)
+    assert request(world, "EtcdCluster", FROM_STORE)
 
 
 def test_writes_that_a_restore_of_the_latest_point_has_undone_do_not_return(world: Simulation) -> None:

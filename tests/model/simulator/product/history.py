@@ -329,7 +329,8 @@ class History:
             spec["bootstrap"] = {"from": source if "name" in source else self._newest_backup()}
             spec["bootstrap"]["decryption"] = {"identityRef": {"name": f"{scene.cluster}-age"}}
         self._note(f"create {scene.cluster} again with {spec['bootstrap']}")
-        self._world.user.create("EtcdCluster", scene.cluster, spec)
+        if self._world.user.create("EtcdCluster", scene.cluster, spec):
+            self._world.user.record_choice(scene.cluster, spec["bootstrap"].get("from", {}))
 
     def _newest_backup(self) -> dict[str, object]:
         return {"store": STORE, "name": list(self._world.bucket.backups)[-1]}

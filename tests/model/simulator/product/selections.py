@@ -57,13 +57,11 @@ class SelectionCheck:
             return ""
         switched = self._unstarted_switch(current)
         if self._selected.refusal:
-            is_continued = not switched and self._offers_successor(current, expected)
-            return "" if is_continued else self._find_missing_candidate(switched or expected)
+            return self._find_missing_candidate(switched or expected)
         actual = self._point_of(self._selected.backup, self._selected.revision)
         if switched and actual != switched:
             return f"the members were switched to {switched}, but {actual} was selected"
-        is_latest = any(self._is_latest_of(timeline, actual) for timeline in (current, *self._successors(current)))
-        if not switched and not is_latest:
+        if not switched and not any(self._is_latest_of(item, actual) for item in (current, *self._failovers(current))):
             return f"the latest point is {expected} for {current}, but {actual} was selected"
         if actual and current.cluster_id != self._live_id and self._undoes_announced_restore(current, actual):
             return f"{actual} was selected, although a restore has replaced it"
@@ -147,14 +145,14 @@ class SelectionCheck:
                 break
         return False
 
-    def _successors(self, current: Timeline) -> Iterator[Timeline]:
-        """Yield what other sites made of a timeline that had stopped. No store can tell that from a failover."""
-        last_time = max(self._holdings.last_time(timeline) for timeline, _ in current.ancestry())
-        for site in {timeline.site for timeline in self._timelines} - {0}:
-            if (other := self._current(site)) and current.cluster_id != self._live_id:
-                first = min((item for item, _ in other.ancestry() if item.site == site), key=lambda i: i.started_at)
-                if first.parent in current.predecessors() and last_time <= first.started_at:
-                    yield other
+    def _failovers(self, current: Timeline) -> Iterator[Timeline]:
+        """Yield the current timeline of each other site whose data the user has preferred to the lost timeline."""
+        last_time = max(self._holdings.last_time(current), current.started_at)
+        for site in {timeline.site for timeline in self._timelines} - {current.site}:
+            other = self._current(site)
+            time = self._world.timelines.accepted.get(other.cluster_id) if other else None
+            if other and time and last_time <= time and current.cluster_id != self._live_id:
+                yield other
 
     def _is_forgotten(self, earlier: Timeline, current: Timeline) -> bool:
         """Whether the cluster was created again without this data, and nothing that the user did refers to it."""
@@ -164,17 +162,6 @@ class SelectionCheck:
         choices = [*(item.chosen_at for item in self._timelines), *timelines.accepted.values()]
         is_left = any(earlier in (item.parent, item.replaced) for item in timelines.by_id.values())
         return not is_left and not any(time and time >= earlier.started_at for time in choices)
-
-    def _offers_successor(self, current: Timeline, expected: Point) -> bool:
-        """Whether a candidate is the latest point of a failover that has all writes and keys of the expected point."""
-        points = [self._point_of(*candidate) for candidate in candidates_in(self._selected.refusal)]
-        return any(
-            self._is_latest_of(successor, point)
-            for successor in self._successors(current)
-            if dict(successor.ancestry()).get(expected.timeline, 0) >= expected.revision
-            for point in points
-            if point and expected.timeline.keys_at(expected.revision) <= point.timeline.keys_at(point.revision)
-        )
 
     def _find_missing_candidate(self, expected: Point) -> str:
         message = self._selected.refusal
@@ -278,9 +265,24 @@ class SelectionCheck:
         if other.cluster != self._cluster and other not in current.predecessors():
             return True
         last_time = self._holdings.last_time(other)
-        return other.cluster_id == self._live_id or not any(
-            later.replaced is other
-            or (later.parent is other and last_time <= later.started_at - _CUTOVER_TIME)
-            or (later.chosen_at and later.cluster == other.cluster and last_time <= later.chosen_at)
-            for later in current.predecessors() - {other}
-        )
+
+        def supersedes(later: Timeline) -> bool:
+            if later.replaced is other:
+                return True
+            if other.site != later.site and self._looks_like_drill(later, current):
+                return False
+            if later.parent is other and last_time <= later.started_at - _CUTOVER_TIME:
+                return True
+            return later.chosen_at is not None and later.cluster == other.cluster and last_time <= later.chosen_at
+
+        return other.cluster_id == self._live_id or not any(map(supersedes, current.predecessors() - {other}))
+
+    def _looks_like_drill(self, timeline: Timeline, current: Timeline) -> bool:
+        """Whether the cluster is lost, the timeline's data came from another site, and the store has no acceptance.
+
+        No history lasts for the month after which the doubt ends by itself.
+        """
+        is_copy = any(item.parent and item.parent.site != item.site for item, _ in timeline.ancestry())
+        successors = (item for item in current.predecessors() if timeline in item.predecessors())
+        is_accepted = any(map(self._holdings.shows_acceptance_of, successors))
+        return is_copy and not is_accepted and current.cluster_id != self._live_id

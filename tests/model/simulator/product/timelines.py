@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from etcd_operator.core.backup.restore_history import acceptances
 from etcd_operator.core.continuous.segments import Span, cluster_id_of, from_milliseconds
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from model.simulator.applied import live_puts
@@ -121,6 +122,11 @@ class Holdings:
 
     def shows_replacement_of(self, timeline: Timeline) -> bool:
         return any(name.endswith(f"_{timeline.cluster_id}_replaced.history") for name in self._markers)
+
+    def shows_acceptance_of(self, timeline: Timeline) -> bool:
+        """Whether a manifest says that the user has accepted one of the timeline's backups."""
+        choices = (choice for backup in self._backups for choice in acceptances(backup.manifest.history))
+        return any(item.cluster_id == timeline.cluster_id and item.time > timeline.started_at for item in choices)
 
     def fork_time(self, cluster: str, cluster_id: str) -> datetime | None:
         """Return the time in the marker of the fork to this etcd cluster ID, or None if the store has none."""

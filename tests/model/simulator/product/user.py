@@ -315,10 +315,10 @@ class User:
         """Restore into the cluster that the name starts with. `source` is the value of `spec.from`."""
         cluster = cluster_of(name)
         if kind == "EtcdRestore":
-            self._record_choice(cluster, source)
+            self.record_choice(cluster, source)
         self.create(kind, name, {"clusterRef": {"name": cluster}, **self._source_fields(cluster, source), **fields})
 
-    def _record_choice(self, cluster: str, source: Manifest) -> None:
+    def record_choice(self, cluster: str, source: Manifest) -> None:
         if "revision" in source and (stored := self._world.bucket.backups.get(source.get("name", ""))):
             timelines, cluster_id = self._world.timelines, stored.manifest.cluster_id
             if point := timelines.point_of(cluster_id, source["revision"]):
@@ -363,7 +363,7 @@ class User:
         spec["bootstrap"] = self._source_fields(cluster, source) if source else {}
         if self.create("EtcdCluster", cluster, spec) and source:
             self._ledger.chosen_backups.add(cluster)
-            self._record_choice(cluster, source)
+            self.record_choice(cluster, source)
 
     def candidates(self, kind: str, name: str) -> list[Manifest]:
         """Return a source for each candidate that the status of a refused restore or bootstrap prints."""
@@ -376,7 +376,7 @@ class User:
     def correct_bootstrap(self, cluster: str, source: Manifest) -> None:
         """Replace the source of a cluster that has not started."""
         self._ledger.chosen_backups.add(cluster)
-        self._record_choice(cluster, source)
+        self.record_choice(cluster, source)
         fields = self._source_fields(cluster, source)
         cleared = dict.fromkeys(self.specs["EtcdCluster", cluster]["bootstrap"].get("from", ()))
         self.edit("EtcdCluster", cluster, bootstrap={**fields, "from": {**cleared, **source}})

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from etcd_operator.api.migration import MIGRATION_LABEL
+from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
@@ -104,6 +105,8 @@ class ProductWorld:
         self.operator.recorder_report = self.recorders.report
         self.operator.last_id = site * _IDS_PER_SITE
         self.operator.restart()
+        root_ca = {"name": ROOT_CA_CONFIG_MAP, "namespace": self.operator.context.settings.lease_namespace}
+        self.store.create({"kind": "ConfigMap", "metadata": root_ca})
         self.queue = WorkQueue(self.operator, self.store)
         self.is_operator_down = False
         self.ledger = Ledger()

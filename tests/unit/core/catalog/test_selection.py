@@ -8,7 +8,7 @@ import pytest
 
 from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.restore_history import cluster_id_before_restore
+from etcd_operator.core.backup.restore_history import cluster_id_before_restore, with_site
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -619,6 +619,118 @@ def test_idle_production_is_not_ended_by_a_drill() -> None:
     assert point(catalog(PRODUCTION[0], *DRILL)) == (name_at(61), 9100)
     assert len(candidates(catalog(PRODUCTION[0], segments("a1", 101, 100, 0, 31), *DRILL))) == 2
     assert len(candidates(catalog(PRODUCTION[0], *DRILL), query("a1"))) == 2
+
+
+def backup_in(site: str, cluster_id: str, minute: int, revision: int, history: tuple[str, ...] = ()) -> StoredBackup:
+    return backup(cluster_id, minute, revision, history=tuple(with_site(history, site, cluster_id)))
+
+
+def marked_as_copies(stored: Catalog) -> list[str]:
+    return re.findall(r"Cluster ID (\w+)[^.]*a drill or a failover", refusal(stored).message)
+
+
+ORIGINAL = backup_in("east", "a1", 0, 100)
+COPIED = forked("a1", 100, "d1", 30)
+
+
+@pytest.mark.parametrize("choice", [(), accepted("d1", 29)], ids=["latest", "chosen"])
+def test_copy_in_another_site_succeeds_a_silent_original_only_in_its_own_view(choice: tuple[str, ...]) -> None:
+    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED + choice))
+    assert candidates(stored) == [(name_at(61), 9000), (name_at(0), 100)]
+    assert marked_as_copies(stored) == ["d1"]
+    assert point(stored, query("d1", COPIED + choice)) == (name_at(61), 9000)
+
+
+def test_rebuild_in_the_same_site_succeeds_the_original() -> None:
+    assert point(catalog(ORIGINAL, backup_in("east", "d1", 61, 9000, COPIED))) == (name_at(61), 9000)
+
+
+def test_accepted_copy_in_another_site_succeeds_the_original() -> None:
+    copy = backup_in("west", "d1", 61, 9000, COPIED + accepted("d1", 40))
+    assert point(catalog(ORIGINAL, copy)) == (name_at(61), 9000)
+
+
+@pytest.mark.parametrize(("days", "has_taken_over"), [(31, False), (33, True)])
+def test_copy_takes_over_after_a_month_even_if_it_was_recovered(days: int, has_taken_over: bool) -> None:
+    history = COPIED + forked("d1", None, "d2", 70, replaced="d1")
+    stored = catalog(ORIGINAL, backup_in("west", "d2", days * 24 * 60, 9900, history))
+    assert isinstance(select(stored, query(), at(10**6)), Point) == has_taken_over
+
+
+def test_month_of_a_copy_includes_the_time_after_another_failover() -> None:
+    copy, month = backup_in("west", "d1", 61, 9000, COPIED), 33 * 24 * 60
+    second = backup_in("north", "e1", month, 9900, forked("d1", 9000, "e1", 100))
+    assert point(catalog(ORIGINAL, copy, second)) == (name_at(month), 9900)
+
+
+def test_later_backup_of_an_empty_cluster_does_not_make_a_drill_take_over() -> None:
+    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), backup("f1", 33 * 24 * 60, 1, keys=0))
+    assert candidates(stored) == [(name_at(61), 9000), (name_at(0), 100)]
+
+
+def test_original_is_offered_beside_any_number_of_drills() -> None:
+    drills = (backup_in("west", f"d{n}", 60 + n, 9000, forked("a1", 100, f"d{n}", 30 + n)) for n in range(1, 5))
+    stored = catalog(ORIGINAL, *drills)
+    assert candidates(stored) == [(name_at(63), 9000), (name_at(64), 9000), (name_at(0), 100)]
+    assert marked_as_copies(stored) == ["d3", "d4"]
+
+
+def test_accepted_failover_is_not_marked_like_its_drill() -> None:
+    failover = backup_in("west", "d1", 61, 9000, COPIED + accepted("d1", 40))
+    drill = backup_in("north", "e1", 90, 9900, forked("d1", 9000, "e1", 70))
+    assert candidates(catalog(ORIGINAL, failover, drill)) == [(name_at(90), 9900), (name_at(61), 9000)]
+    assert marked_as_copies(catalog(ORIGINAL, failover, drill)) == ["e1"]
+
+
+def test_failover_is_offered_beside_its_drills_and_its_original() -> None:
+    drills = (backup_in("north", f"e{n}", 90 + n, 9900, forked("d1", 9000, f"e{n}", 70 + n)) for n in (1, 2))
+    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), *drills)
+    assert candidates(stored) == [(name_at(92), 9900), (name_at(61), 9000), (name_at(0), 100)]
+
+
+@pytest.mark.parametrize("original_minute", [0, 70], ids=["silent", "continued"])
+@pytest.mark.parametrize("replaced", ["d1", ""], ids=["restore", "rebuild"])
+def test_choice_within_a_drill_does_not_end_the_original(original_minute: int, replaced: str) -> None:
+    history = COPIED + forked("d1", 9000, "d2", 100, replaced=replaced) + accepted("d2", 99)
+    drill = (backup_in("west", "d1", 61, 9000, COPIED), backup_in("west", "d2", 110, 9900, history))
+    stored = catalog(backup_in("east", "a1", original_minute, 100), *drill)
+    assert candidates(stored) == [(name_at(110), 9900), (name_at(original_minute), 100)]
+    assert marked_as_copies(stored) == ["d2"]
+
+
+def test_restore_within_a_drill_does_not_end_a_recovered_original_that_has_stored_nothing() -> None:
+    recovered = markers(tuple(with_site(forked("a1", None, "c1", 10, replaced="a1"), "east")))
+    drill = backup_in("west", "d2", 110, 9900, COPIED + forked("d1", None, "d2", 100, replaced="d1"))
+    assert candidates(catalog(ORIGINAL, *recovered, drill)) == [(name_at(110), 9900), (name_at(0), 100)]
+
+
+def test_choice_of_the_original_in_its_own_site_ends_a_drill() -> None:
+    rebuilt = backup_in("east", "c1", 110, 9900, forked("a1", 100, "c1", 100) + accepted("c1", 99))
+    assert point(catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), rebuilt)) == (name_at(110), 9900)
+
+
+def test_choice_after_a_failover_ends_the_other_histories_of_that_site() -> None:
+    history = forked("d1", 9000, "d2", 100) + accepted("d2", 99)
+    later = (backup_in("west", "f1", 80, 50), backup_in("west", "d2", 110, 9900, history))
+    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), *later)
+    assert candidates(stored) == [(name_at(110), 9900), (name_at(0), 100)]
+
+
+def test_copy_whose_site_is_unknown_may_be_a_drill() -> None:
+    assert len(candidates(catalog(ORIGINAL, backup("d1", 61, 9000, history=COPIED)))) == 2
+    # The recorder stores the fork and its site one after the other.
+    assert point(catalog(ORIGINAL, backup_in("east", "a1", 10, 200), *markers(COPIED))) == (name_at(10), 200)
+
+
+def test_copy_may_be_a_drill_although_the_original_has_also_run_in_its_site() -> None:
+    stored = catalog(backup_in("west", "a1", 0, 90), backup_in("east", "a1", 5, 100))
+    assert len(candidates(catalog(*stored.backups, backup_in("west", "d1", 61, 9000, COPIED)))) == 2
+
+
+def test_long_drill_stays_marked_while_the_original_continues() -> None:
+    days = 24 * 60
+    stored = catalog(backup_in("east", "a1", 39 * days, 200), backup_in("west", "d1", 40 * days, 9000, COPIED))
+    assert marked_as_copies(stored) == ["d1"]
 
 
 def test_drill_does_not_win_while_the_restored_production_has_stored_nothing() -> None:

@@ -13,6 +13,7 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.core.backup.presence import MAX_EXPECTED, decode_presence, fingerprint
+from etcd_operator.core.backup.restore_history import with_site
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Query, describe_candidates, describe_histories
 from etcd_operator.core.catalog.summary import summarize
@@ -54,6 +55,16 @@ def test_old_summary_gives_the_same_histories_as_the_catalog(
     heads = find_other_histories(query.part_of(FORKED), known)
     assert [head.cluster_id for head in others] == [head.cluster_id for head in heads] == expected
     assert describe_candidates(map(candidate_of, others), query) == describe_histories(FORKED, query, heads)
+
+
+def test_summary_keeps_the_original_beside_many_drills_and_marks_them() -> None:
+    original = backup("e1", 0, 100, history=tuple(with_site((), "east", "e1")))
+    forks = {f"d{n}": tuple(with_site(forked("e1", 100, f"d{n}", n), "west")) for n in range(1, 7)}
+    drills = (backup(name, 10 + int(name[1]), 9000, history=history) for name, history in forks.items())
+    summary = parse_summary(summarize(catalog(original, *drills), "s", NAME_ONLY), START)
+    assert summary is not None
+    marks = {head.cluster_id: candidate_of(head).may_be_drill for head in other_histories(summary, NAME_ONLY)}
+    assert marks == {"d3": True, "d4": True, "d5": True, "d6": True, "e1": False}
 
 
 def test_rebuild_ends_a_reported_fork_that_has_stored_nothing() -> None:
@@ -104,18 +115,20 @@ def test_summary_has_the_backups_that_select_holds(history: tuple[str, ...], nam
 @pytest.mark.parametrize(
     "row",
     [
-        ["e1; rm", 1, 1, "b", 1, 1, False, True, False],
-        ["e1", 1, 1, "b` and `rm", 1, 1, False, True, False],
-        ["e1", 1, 1, "b\n", 1, 1, False, True, False],
-        ["e1", 10**20, 1, "b", 1, 1, False, True, False],
-        ["e1", 1, 1, "b", 2**63, 1, False, True, False],
+        ["e1; rm", 1, 1, "b", 1, 1, False, True, False, False],
+        ["e1", 1, 1, "b` and `rm", 1, 1, False, True, False, False],
+        ["e1", 1, 1, "b\n", 1, 1, False, True, False, False],
+        ["e1", 10**20, 1, "b", 1, 1, False, True, False, False],
+        ["e1", 1, 1, "b", 2**63, 1, False, True, False, False],
         ["e1"],
         None,
     ],
     ids=repr,
 )
 def test_invalid_summary_is_ignored(row: Any) -> None:
-    assert parse_summary({"histories": [["e1", 1, 1, "b", 1, 1, False, True, False]], "held": [], "omitted": 0}, START)
+    assert parse_summary(
+        {"histories": [["e1", 1, 1, "b", 1, 1, False, True, False, False]], "held": [], "omitted": 0}, START
+    )
     assert parse_summary({"histories": [row], "held": [], "omitted": 0}, START) is None
 
 

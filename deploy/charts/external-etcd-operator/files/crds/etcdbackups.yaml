@@ -728,8 +728,8 @@ spec:
                           format: date-time
                           maxLength: 64
                         histories:
-                          description: The histories that have data and that nothing has superseded, oldest first.
-                            Normally there is one.
+                          description: The histories that have data and that nothing has superseded. Normally there
+                            is one.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic
@@ -777,8 +777,12 @@ spec:
                                 description: Whether a restore or rollback was announced for this data, and the
                                   store does not show its outcome.
                                 type: boolean
+                              mayBeDrill:
+                                description: Whether its data was recently copied from one Kubernetes cluster to
+                                  another, as in a drill or a failover.
+                                type: boolean
                         omittedHistories:
-                          description: Number of earlier histories that are not listed.
+                          description: Number of further histories that are not listed.
                           type: integer
                         heldBackups:
                           description: Backups whose data the latest point of the only history may lack.
@@ -828,6 +832,10 @@ spec:
                               mayBeReplaced:
                                 description: Whether a restore or rollback was announced for this data, and the
                                   store does not show its outcome.
+                                type: boolean
+                              mayBeDrill:
+                                description: Whether its data was recently copied from one Kubernetes cluster to
+                                  another, as in a drill or a failover.
                                 type: boolean
                 conditions:
                   description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot

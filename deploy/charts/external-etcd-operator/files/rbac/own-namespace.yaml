@@ -18,3 +18,8 @@
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [list, create]
+# Tell this Kubernetes cluster from others that write backups to the same store.
+- apiGroups: [""]
+  resources: [configmaps]
+  resourceNames: [kube-root-ca.crt]
+  verbs: [get]

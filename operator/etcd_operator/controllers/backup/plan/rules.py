@@ -9,7 +9,7 @@ from etcd_operator.controllers.backup.resources import build_lookup_job, build_s
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
 from etcd_operator.core.backup.missing import set_presence
-from etcd_operator.core.backup.restore_history import format_history
+from etcd_operator.core.backup.restore_history import format_history, with_site
 from etcd_operator.core.helper.settings import inherited_settings_annotation
 from etcd_operator.core.helper.status import has_sidecars
 from etcd_operator.core.kube.conditions import Event
@@ -56,7 +56,7 @@ def _start_job(observed: Observation) -> tuple[Step, ...]:
             observed.backup,
             observed.cluster,
             image=observed.image,
-            history=observed.history,
+            history=with_site(observed.history, observed.site, observed.cluster.status.cluster_id),
             expected=observed.expected,
         )
         message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."

@@ -24,7 +24,13 @@ from etcd_operator.controllers.schedule.state.recording import (
     should_record,
 )
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.restore_history import forks, former_cluster_ids, request_entries
+from etcd_operator.core.backup.restore_history import (
+    cluster_id_entries,
+    forks,
+    former_cluster_ids,
+    request_entries,
+    with_site,
+)
 from etcd_operator.core.continuous.segments import Span
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
@@ -67,7 +73,7 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return ()
     if observed.cluster_spec is None or _find_obstacle(observed):
         return ()
-    history = observed.cluster.restore_history or ()
+    history = with_site(cluster_id_entries(observed.cluster.restore_history or ()), recorder.site)
     deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image, history)
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
@@ -161,14 +167,17 @@ def _has_unstored_restore(observed: Observation) -> bool:
     Until then, a rebuild has to ask which data is wanted, and lets a failed restore from Git run after all.
     """
     history = observed.cluster.restore_history or ()
-    if observed.is_suspended or not observed.cluster.is_available or _may_be_drill(observed):
+    if observed.is_suspended or not observed.cluster.is_available or _may_share_store_with_original(observed):
         return False
     stored = (backup.contents.history for backup in observed.backups if backup.completed)
     return bool(set(request_entries(history)).difference(*stored))
 
 
-def _may_be_drill(observed: Observation) -> bool:
-    """Whether a first backup could make a short-lived copy look like the successor of an original in this store."""
+def _may_share_store_with_original(observed: Observation) -> bool:
+    """Whether a first backup could add the history of a short-lived copy to the store of its original.
+
+    That would pause the original's retention, and make its next rebuild ask for a choice.
+    """
     if observed.backups:
         return False
     cluster, catalog = observed.known_cluster, checked_catalog(observed)
