@@ -33,8 +33,9 @@ from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.apiserver.served_data import is_record
 from etcd_operator.core.backup.announcement import Announcement, cluster_digest
+from etcd_operator.core.backup.restore_history import Fork, with_site
 from etcd_operator.core.continuous.owners import OwnerRoles
-from etcd_operator.core.continuous.segments import Span, timeline_of
+from etcd_operator.core.continuous.segments import HistoryMarker, Span, timeline_of
 from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_RECORD, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from model.scenarios.builders import steady_cluster
@@ -70,6 +71,8 @@ ANNOUNCEMENT = Announcement(
     source="plain",
     revision=1001,
 )
+#: The frozen `.history` files place its parent and its child in different sites.
+FORK = Fork(parent="d0", revision=900, child="e1", time=datetime(2027, 1, 15, 7, tzinfo=UTC))
 NODE_MANIFEST = b"kind: Pod\n"
 NODE_RECORD = ReplacementRecord(
     desired_digest="aa",
@@ -165,6 +168,8 @@ async def _fill_store(folder: Path) -> None:
         encoder.add(RECORD)
         segment, content = encoder.finish(SPAN)
         await store.put(stored_name(SCHEDULE, segment.name), content)
+    for entry in with_site([FORK.entry], "b2") | with_site((), "a1", FORK.parent):
+        await store.put(stored_name(SCHEDULE, HistoryMarker(namespace="ns", cluster="a", entry=entry).name), b"")
     await store.create(ANNOUNCEMENT.name, b"")
     (folder.parent / "test-identity.txt").write_text(f"{identity}\n")
 

@@ -28,6 +28,7 @@ from etcd_operator.controllers.cluster.state.observation import Objects, Observa
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.controllers.cluster.state.records.volumes import unreadable_keys
 from etcd_operator.core.apiserver.served_data import ServedData, is_record
+from etcd_operator.core.backup.restore_history import forks, sites
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Claim, KubeObject, Workload
 from kubectl_etcd.cluster.objects import Resource
@@ -196,6 +197,12 @@ async def test_backup_is_downloaded(release: Path, name: str, tmp_path: Path, mo
 
 async def test_announcement_is_found(release: Path) -> None:
     assert (await read_catalog(Folder(release / "store"))).announcements == (freeze.ANNOUNCEMENT,)
+
+
+async def test_fork_and_its_sites_are_found(release: Path) -> None:
+    markers = (await read_catalog(Folder(release / "store"))).recording.history
+    entries = [marker.entry for marker in markers]
+    assert (forks(entries), sites(entries)) == ([freeze.FORK], {"d0": {"a1"}, "e1": {"b2"}})
 
 
 async def test_segments_are_found_and_decoded(release: Path) -> None:
