@@ -243,7 +243,7 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover {name}"):
         yield "Only if the failed members cannot return, recover from a survivor", command
     if active_restores(overview):
-        return  # Another restore would only wait for that one.
+        return  # Its message says how to proceed. If both restores ran, one would supersede the other.
     # A schedule's store can have backups even if all EtcdBackups were lost.
     if overview.schedules or latest_backup(overview.backups or ()):
         # A restore waits for its safety snapshot unless a member responds, or all volumes are empty.

@@ -59,7 +59,7 @@ class Observation:
     identity: IdentitySecret | None = None
     #: The cluster's EtcdBackupSchedules by name. Not read while the EtcdCluster has the request for the restore.
     schedules: Mapping[str, EtcdBackupScheduleSpec] = field(default_factory=dict)
-    #: The cluster's newest completed EtcdBackup that is no safety snapshot. Read only if it has no schedule.
+    #: Without a schedule: the EtcdBackup whose store a rebuild would most likely use.
     last_backup: EtcdBackup | None = None
     #: The writes of earlier reconciles that the API server has rejected.
     rejections: Rejections = field(default_factory=dict)

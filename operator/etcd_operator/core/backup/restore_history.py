@@ -15,7 +15,7 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
 from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
 
-Only a store has the entries `CLUSTER_ID.SITE/site`. SITE is a Kubernetes cluster in which that etcd has run.
+Only a store has the entries `CLUSTER_ID.SITE/site`. SITE is a Kubernetes cluster that has had that data.
 """
 
 import re

@@ -104,7 +104,7 @@ class Candidate:
         is_time_exact: False for a revision in the middle of the recording, whose time only its segment shows.
         may_be_replaced: A restore or rollback was announced for this data, and its outcome is unknown.
         is_announced_source: It is what such a restore or rollback was returning to.
-        may_be_drill: Its data has passed through a possible drill. See `timelines`.
+        may_be_drill: See `Timelines.drills_behind`.
     """
 
     cluster_id: str

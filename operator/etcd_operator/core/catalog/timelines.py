@@ -9,16 +9,16 @@ timeline that its data comes from. A timeline has *ended* if one of these is tru
   again, as from Git after the next disaster, keeps the time of its first use.
 - It has stored nothing, and its EtcdCluster has forked again. That fork names the parent, which had the same data.
 
-A child in another *site* (Kubernetes cluster) is a *possible drill*, whose parent may merely not have been backed up
-since. Neither its start nor the restores of its descendants end a timeline of another site. That doubt lasts until the
-user accepts one of its backups, or for `MAX_DRILL_DURATION`. The child's own EtcdCluster never has it.
+A restore can be a drill beside a timeline of another *site* (Kubernetes cluster) that has merely not been backed up
+since. Its fork and its choice therefore end such a timeline only in the restored cluster's own view, or once that
+cluster has outlasted the timeline by `MAX_DRILL_DURATION`. An accepted backup counts in all sites.
 
 A timeline that has not ended is a *head*. "The latest" has a meaning only if there is one head. Revisions of different
 timelines are never compared, because the revision bump of a restore follows the clock.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property, lru_cache
 from itertools import chain, groupby, takewhile
@@ -31,8 +31,8 @@ from etcd_operator.core.backup.restore_history import (
     acceptances,
     forks,
     former_cluster_ids,
+    lineage,
     sites,
-    source_cluster_ids,
 )
 from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
 from etcd_operator.core.continuous.segments import (
@@ -115,11 +115,13 @@ class Timelines:
     Attributes:
         all: Sorted by `last_time`. They include children that have stored nothing yet.
         histories: The entries of each EtcdCluster's restore history, by "NAMESPACE/NAME".
+        last_sites: By etcd cluster ID, the site of its newest backup, if that names one.
     """
 
     all: tuple[Timeline, ...]
     histories: Mapping[str, frozenset[str]]
     known: KnownCluster
+    last_sites: Mapping[str, set[str]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, catalog: Catalog, known: KnownCluster) -> Self:
@@ -138,10 +140,12 @@ class Timelines:
                 unstored = Timeline(name=name, cluster=cluster, last_time=fork.time, is_stored=False, has_data=False)
                 timelines[name] = replace(timelines.get(name, unstored), cluster=cluster)
         ordered = sorted(timelines.values(), key=lambda timeline: (timeline.last_time, timeline.name))
-        return cls(all=tuple(ordered), histories=histories, known=known)
+        return cls(all=tuple(ordered), histories=histories, known=known, last_sites=_last_sites(catalog))
 
     def heads(self) -> list[Timeline]:
-        """Return the timelines that could be the latest. Copies precede their originals, and then the oldest is first.
+        """Return the timelines that could be the latest, in the order in which a message without room omits them.
+
+        Possible drills precede their originals. Otherwise, the oldest is first.
 
         A cluster that was created again and is still empty does not compete with data, unless the user has accepted
         it. Nor does a child that has stored nothing, unless it has taken the place of its parent.
@@ -184,10 +188,11 @@ class Timelines:
         return max((choice.time for choice in choices if choice.cluster_id in cluster_ids), default=None)
 
     def drills_behind(self, timeline: Timeline) -> list[Fork]:
-        """Return the possible drills that the timeline's data has passed through since the user last accepted it."""
-        cluster_ids = (ancestor.timeline.cluster_id for ancestor in self.ancestry(timeline))
-        unaccepted = takewhile(lambda cluster_id: cluster_id not in self._accepted_while_running, cluster_ids)
-        return [self._possible_drills[cluster_id] for cluster_id in unaccepted if cluster_id in self._possible_drills]
+        """Return the forks between sites that the timeline's data has passed through, and that may be drills."""
+        ancestors = (ancestor.timeline for ancestor in self.ancestry(timeline))
+        unaccepted = takewhile(lambda item: item.cluster_id not in self._accepted_while_running, ancestors)
+        own_forks = filter(None, map(self._fork_of, unaccepted))
+        return [fork for fork in own_forks if self._may_be_drill_beside(fork, fork.parent)]
 
     def has_ended(self, timeline: Timeline) -> bool:
         if (timeline.cluster_id, timeline.cluster) == (self.known.cluster_id, self.known.key):
@@ -199,38 +204,50 @@ class Timelines:
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
         if is_own and timeline.cluster_id in former_cluster_ids(history):
             return True
-        successions = [fork for fork in _forks(history) if self._can_end(fork.child, timeline)]
+        successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.cluster_id)]
         times = []
         # A child with another name succeeds its parent only in its own eyes. To others, it may be a mere copy.
         if is_own or cluster == self.known.key:
             times += [fork.time for fork in successions if fork.parent == timeline.cluster_id]
         if is_own:
-            times += [choice.time for choice in _choices(history) if self._can_end(choice.cluster_id, timeline)]
+            times += [choice.time for choice in _choices(history) if self._choice_can_end(cluster, choice, timeline)]
         if is_own and not timeline.is_stored:
             times += [fork.time for fork in successions if fork.time > timeline.last_time]
         return any(timeline.last_time <= time for time in times)
 
-    def _can_end(self, cluster_id: str, timeline: Timeline) -> bool:
-        """Whether a fork to that etcd cluster, or a choice of it, counts against the timeline."""
-        if cluster_id in self._drill_ids and self._has_run_elsewhere(timeline.cluster_id, than=cluster_id):
+    def _choice_can_end(self, cluster: str, choice: Acceptance, timeline: Timeline) -> bool:
+        if choice.cluster_id == timeline.cluster_id:
             return False
-        return cluster_id != timeline.cluster_id
+        fork = self._forks_by_child[cluster].get(choice.cluster_id)
+        # A drill can rehearse the restore of a chosen point, even in the site that production has left.
+        return not (fork and _came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
+
+    def _may_be_drill_beside(self, fork: Fork, cluster_id: str) -> bool:
+        """Whether the fork happened in another site than that etcd cluster's, which may therefore still be running."""
+        last_sites = self.last_sites.get(cluster_id) or self._sites.get(cluster_id, set())
+        is_same_site = last_sites <= self._sites.get(fork.child, set())
+        return not (is_same_site or fork.child in self._known_ids or self._has_outlasted(fork, self.find(cluster_id)))
+
+    def _has_outlasted(self, fork: Fork, timeline: Timeline | None) -> bool:
+        since = max(fork.time, timeline.last_time) if timeline else fork.time
+        return self._last_stored_with_descendants.get(fork.child, since) - since >= MAX_DRILL_DURATION
 
     @cached_property
-    def _possible_drills(self) -> dict[str, Fork]:
-        """The recent forks into another Kubernetes cluster, by their child. Each is a drill or a failover."""
-        return {
-            fork.child: fork
-            for cluster, history in self.histories.items()
-            for fork in _forks(history)
-            if self._has_run_elsewhere(fork.parent, than=fork.child)
-            and not self._has_led_to_known_cluster(cluster, fork)
-            and not self._has_outlasted_parent(fork)
-        }
+    def _last_stored_with_descendants(self) -> dict[str, datetime]:
+        # The timelines are sorted by time, so the last value for each cluster ID is the latest.
+        stored = (timeline for timeline in self.all if timeline.is_stored)
+        return {item.timeline.cluster_id: timeline.last_time for timeline in stored for item in self.ancestry(timeline)}
 
     @cached_property
-    def _drill_ids(self) -> frozenset[str]:
-        return frozenset(item.cluster_id for item in self.all if self._possible_drills and self.drills_behind(item))
+    def _sites(self) -> dict[str, set[str]]:
+        return sites(chain.from_iterable(self.histories.values()))
+
+    @cached_property
+    def _known_ids(self) -> frozenset[str]:
+        """The IDs of the known cluster's own forks, and of those that it descends from under the same name."""
+        history = self.known.history
+        related = lineage(self.known.cluster_id, history).union(fork.child for fork in forks(history))
+        return related.intersection(self._forks_by_child.get(self.known.key, {}))
 
     @cached_property
     def _accepted_while_running(self) -> frozenset[str]:
@@ -241,30 +258,6 @@ class Timelines:
             for choice in acceptances(history)
             if not _came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
         )
-
-    def _has_run_elsewhere(self, cluster_id: str, *, than: str) -> bool:
-        """Whether the store shows that etcd cluster in a site in which it does not show the other one."""
-        return not self._sites.get(cluster_id, set()) <= self._sites.get(than, set())
-
-    @cached_property
-    def _sites(self) -> dict[str, set[str]]:
-        return sites(chain.from_iterable(self.histories.values()))
-
-    def _has_led_to_known_cluster(self, cluster: str, fork: Fork) -> bool:
-        history = self.known.history
-        return cluster == self.known.key and (fork.entry in history or fork.child in source_cluster_ids(history))
-
-    def _has_outlasted_parent(self, fork: Fork) -> bool:
-        parent = self.find(fork.parent)
-        since = max(fork.time, parent.last_time) if parent else fork.time
-        return self._last_times_with_descendants.get(fork.child, since) - since >= MAX_DRILL_DURATION
-
-    @cached_property
-    def _last_times_with_descendants(self) -> dict[str, datetime]:
-        # The timelines are sorted by time, so the last value for each cluster ID is the latest.
-        return {
-            item.timeline.cluster_id: timeline.last_time for timeline in self.all for item in self.ancestry(timeline)
-        }
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
         ancestors = [ancestor.timeline for ancestor in self.ancestry(timeline)[1:]]
@@ -304,6 +297,11 @@ def _choices(history: frozenset[str]) -> list[Acceptance]:
         else:
             choices.append(choice)
     return choices
+
+
+def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
+    newest = {manifest.cluster_id: manifest for manifest in catalog.manifests}
+    return {cluster_id: sites(manifest.history).get(cluster_id, set()) for cluster_id, manifest in newest.items()}
 
 
 def _came_with(choice: Acceptance, fork: Fork | None) -> bool:

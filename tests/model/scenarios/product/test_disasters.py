@@ -328,11 +328,13 @@ def test_standby_that_selected_its_data_long_ago_does_not_hide_later_writes(worl
 
 
 def choose_production(world: Simulation, kind: Kind, *, is_recorded: bool = True, keep_last: int = 3) -> Manifest:
-    """Lose everything after a drill, follow the refusal, and return the source that was chosen."""
+    """Lose everything after clients wrote to a recreated cluster, follow the refusal, and return the chosen source."""
     start_production(world, is_recorded=is_recorded, keep_last=keep_last)
+    write_and_store(world)
     production_id = cluster_id(world)
-    drill(world)
-    continue_production(world)
+    lose_everything(world)
+    start_empty(world)
+    write_and_store(world, 5)
     chosen = candidate_of(world, recover_from_total_loss(world, kind, FROM_SCHEDULE), production_id)
     request(world, kind, chosen)
     return chosen
@@ -344,6 +346,25 @@ def choose_production(world: Simulation, kind: Kind, *, is_recorded: bool = True
 def test_choice_survives_the_next_loss(world: Simulation, kind: Kind, is_recorded: bool) -> None:
     choose_production(world, kind, is_recorded=is_recorded)
     expected = write_and_store(world)
+    assert recover_from_total_loss(world, kind, FROM_STORE) == []
+    assert world.keys("a") == expected
+
+
+@as_restore_and_bootstrap
+@pytest.mark.slow
+def test_choice_over_a_drill_needs_an_accepted_backup_to_survive_the_next_loss(world: Simulation, kind: Kind) -> None:
+    start_production(world)
+    drill(world)
+    continue_production(world)
+    for _ in range(2):
+        production_id = cluster_id(world)
+        request(world, kind, candidate_of(world, recover_from_total_loss(world, kind, FROM_SCHEDULE), production_id))
+        write_and_store(world)
+        assert world.is_ready(*SCHEDULE), world.describe()
+    world.wait_for_scheduled_backups(1)
+    world.user.accept_last_backup("a")
+    world.wait_for_scheduled_backups(1)
+    expected = world.keys("a")
     assert recover_from_total_loss(world, kind, FROM_STORE) == []
     assert world.keys("a") == expected
 

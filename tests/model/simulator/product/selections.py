@@ -269,7 +269,7 @@ class SelectionCheck:
         def supersedes(later: Timeline) -> bool:
             if later.replaced is other:
                 return True
-            if other.site != later.site and self._looks_like_drill(later, current):
+            if self._may_be_drill_beside(later, other, current):
                 return False
             if later.parent is other and last_time <= later.started_at - _CUTOVER_TIME:
                 return True
@@ -277,12 +277,11 @@ class SelectionCheck:
 
         return other.cluster_id == self._live_id or not any(map(supersedes, current.predecessors() - {other}))
 
-    def _looks_like_drill(self, timeline: Timeline, current: Timeline) -> bool:
-        """Whether the cluster is lost, the timeline's data came from another site, and the store has no acceptance.
+    def _may_be_drill_beside(self, later: Timeline, other: Timeline, current: Timeline) -> bool:
+        """Whether the cluster is lost, and nothing in the store shows that `later` was no drill beside `other`.
 
-        No history lasts for the month after which the doubt ends by itself.
+        No history lasts for the month after which that doubt ends by itself.
         """
-        is_copy = any(item.parent and item.parent.site != item.site for item, _ in timeline.ancestry())
-        successors = (item for item in current.predecessors() if timeline in item.predecessors())
+        successors = (item for item in current.predecessors() if later in item.predecessors())
         is_accepted = any(map(self._holdings.shows_acceptance_of, successors))
-        return is_copy and not is_accepted and current.cluster_id != self._live_id
+        return other.site != later.site and current.cluster_id != self._live_id and not is_accepted

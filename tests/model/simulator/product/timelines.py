@@ -1,6 +1,6 @@
 """The true history of every etcd cluster ID, and what the store really has of it.
 
-Nothing here reads a restore history or calls `core.catalog`, so a fault in either cannot hide itself.
+Nothing here calls `restore_history` or `core.catalog`, so a fault in either cannot hide itself.
 """
 
 import re
@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from etcd_operator.core.backup.restore_history import acceptances
 from etcd_operator.core.continuous.segments import Span, cluster_id_of, from_milliseconds
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from model.simulator.applied import live_puts
@@ -125,8 +124,9 @@ class Holdings:
 
     def shows_acceptance_of(self, timeline: Timeline) -> bool:
         """Whether a manifest says that the user has accepted one of the timeline's backups."""
-        choices = (choice for backup in self._backups for choice in acceptances(backup.manifest.history))
-        return any(item.cluster_id == timeline.cluster_id and item.time > timeline.started_at for item in choices)
+        entries = (entry for backup in self._backups for entry in backup.manifest.history)
+        matches = (re.fullmatch(rf"{timeline.cluster_id}\.(\d+)/accepted", entry) for entry in entries)
+        return any(match and int(match[1]) > timeline.started_at.timestamp() for match in matches)
 
     def fork_time(self, cluster: str, cluster_id: str) -> datetime | None:
         """Return the time in the marker of the fork to this etcd cluster ID, or None if the store has none."""

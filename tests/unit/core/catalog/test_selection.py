@@ -630,6 +630,7 @@ def marked_as_copies(stored: Catalog) -> list[str]:
 
 
 ORIGINAL = backup_in("east", "a1", 0, 100)
+DAY = 24 * 60
 COPIED = forked("a1", 100, "d1", 30)
 
 
@@ -653,18 +654,18 @@ def test_accepted_copy_in_another_site_succeeds_the_original() -> None:
 @pytest.mark.parametrize(("days", "has_taken_over"), [(31, False), (33, True)])
 def test_copy_takes_over_after_a_month_even_if_it_was_recovered(days: int, has_taken_over: bool) -> None:
     history = COPIED + forked("d1", None, "d2", 70, replaced="d1")
-    stored = catalog(ORIGINAL, backup_in("west", "d2", days * 24 * 60, 9900, history))
+    stored = catalog(ORIGINAL, backup_in("west", "d2", days * DAY, 9900, history))
     assert isinstance(select(stored, query(), at(10**6)), Point) == has_taken_over
 
 
 def test_month_of_a_copy_includes_the_time_after_another_failover() -> None:
-    copy, month = backup_in("west", "d1", 61, 9000, COPIED), 33 * 24 * 60
+    copy, month = backup_in("west", "d1", 61, 9000, COPIED), 33 * DAY
     second = backup_in("north", "e1", month, 9900, forked("d1", 9000, "e1", 100))
     assert point(catalog(ORIGINAL, copy, second)) == (name_at(month), 9900)
 
 
 def test_later_backup_of_an_empty_cluster_does_not_make_a_drill_take_over() -> None:
-    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), backup("f1", 33 * 24 * 60, 1, keys=0))
+    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), backup("f1", 33 * DAY, 1, keys=0))
     assert candidates(stored) == [(name_at(61), 9000), (name_at(0), 100)]
 
 
@@ -704,9 +705,16 @@ def test_restore_within_a_drill_does_not_end_a_recovered_original_that_has_store
     assert candidates(catalog(ORIGINAL, *recovered, drill)) == [(name_at(110), 9900), (name_at(0), 100)]
 
 
-def test_choice_of_the_original_in_its_own_site_ends_a_drill() -> None:
-    rebuilt = backup_in("east", "c1", 110, 9900, forked("a1", 100, "c1", 100) + accepted("c1", 99))
-    assert point(catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), rebuilt)) == (name_at(110), 9900)
+@pytest.mark.parametrize("copied", [COPIED, ()], ids=["copy", "unrelated"])
+@pytest.mark.parametrize("minute", [0, 40], ids=["silent original", "original ran on"])
+def test_choice_ends_a_history_of_another_site_only_with_an_acceptance(copied: tuple[str, ...], minute: int) -> None:
+    """The store looks the same if the choice was made in a drill in the old site, after a failover."""
+    history, other = forked("a1", 100, "c1", 100) + accepted("c1", 99), backup_in("west", "d1", 61, 9000, copied)
+    stored = catalog(backup_in("east", "a1", minute, 100), other, backup_in("east", "c1", 110, 9900, history))
+    assert candidates(stored) == [(name_at(61), 9000), (name_at(110), 9900)]
+    assert point(stored, query("c1", history)) == (name_at(110), 9900)
+    later = backup_in("east", "c1", 120, 9950, history + accepted("c1", 110))
+    assert point(catalog(*stored.backups, later)) == (name_at(120), 9950)
 
 
 def test_choice_after_a_failover_ends_the_other_histories_of_that_site() -> None:
@@ -728,9 +736,43 @@ def test_copy_may_be_a_drill_although_the_original_has_also_run_in_its_site() ->
 
 
 def test_long_drill_stays_marked_while_the_original_continues() -> None:
-    days = 24 * 60
-    stored = catalog(backup_in("east", "a1", 39 * days, 200), backup_in("west", "d1", 40 * days, 9000, COPIED))
+    stored = catalog(backup_in("east", "a1", 39 * DAY, 200), backup_in("west", "d1", 40 * DAY, 9000, COPIED))
     assert marked_as_copies(stored) == ["d1"]
+
+
+def test_choice_within_a_long_drill_does_not_end_a_recovered_original() -> None:
+    recovered = backup_in("east", "c1", 40 * DAY, 9100, forked("a1", None, "c1", DAY, replaced="a1"))
+    history = COPIED + forked("d1", 9000, "d2", 41 * DAY, replaced="d1") + accepted("d2", 41 * DAY)
+    stored = catalog(ORIGINAL, recovered, backup_in("west", "d2", 42 * DAY, 9900, history))
+    assert (name_at(40 * DAY), 9100) in candidates(stored)
+
+
+@pytest.mark.parametrize("parent", ["f1", "b9"], ids=["started empty", "seeded from another store"])
+def test_choice_within_an_unrelated_drill_does_not_end_the_original(parent: str) -> None:
+    history = forked(parent, 50, "f2", 100, replaced="f1") + accepted("f2", 99)
+    stored = catalog(ORIGINAL, backup_in("west", "f1", 80, 50), backup_in("west", "f2", 110, 9900, history))
+    assert (name_at(0), 100) in candidates(stored)
+    assert point(stored, query("f2", history)) == (name_at(110), 9900)
+
+
+def test_fork_without_files_does_not_make_a_drill_take_over() -> None:
+    later = markers(tuple(with_site(forked("d1", 9000, "d2", 33 * DAY), "west")))
+    assert (name_at(0), 100) in candidates(catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED), *later))
+
+
+def test_rebuild_after_the_operator_was_reinstalled_is_no_drill() -> None:
+    original = (backup_in("old", "a1", 0, 90), backup_in("new", "a1", 5, 100))
+    assert point(catalog(*original, backup_in("new", "d1", 61, 9000, COPIED))) == (name_at(61), 9000)
+
+
+def test_rebuild_before_the_operator_was_reinstalled_is_no_drill() -> None:
+    rebuilt = (backup_in("east", "d1", 61, 9000, COPIED), backup_in("new", "d1", 70, 9100, COPIED))
+    assert point(catalog(ORIGINAL, *rebuilt)) == (name_at(70), 9100)
+
+
+def test_inspecting_a_drill_in_another_cluster_does_not_end_the_original() -> None:
+    stored = catalog(ORIGINAL, backup_in("west", "d1", 61, 9000, COPIED))
+    assert len(candidates(stored, query("b1", forked("d1", 9000, "b1", 100), key="ns/b"))) == 2
 
 
 def test_drill_does_not_win_while_the_restored_production_has_stored_nothing() -> None:
