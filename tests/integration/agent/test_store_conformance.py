@@ -531,6 +531,15 @@ async def test_certificate_is_verified_for_versions(
             await asyncio.to_thread(versions.current, "a")
 
 
+async def test_conflict_is_no_proof_that_an_object_exists(connect: Connect, front: Front, seaweedfs: str) -> None:
+    """versitygw responds with the status 409 if its directory is immutable."""
+    store = connect(s3(front, new_bucket(seaweedfs)))
+    conflict = ("ExistingObjectIsDirectory", "Conflict.")
+    front.rules.append(lambda request: refusal(409, *conflict) if request.method == "PUT" else None)
+    with pytest.raises(StoreError, match="ExistingObjectIsDirectory"):
+        await store.create("a.announcement", b"")
+
+
 async def test_port_without_a_certificate_is_explained(
     connect: Connect, seaweedfs: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -139,7 +139,11 @@ class Bucket:
             await self._upload_small(name, content, mode="create")
         except StoreError as error:
             if isinstance(error.__cause__, AlreadyExistsError):
-                return False
+                # obstore reports each response with the status 409 like this, whatever its cause.
+                with suppress(ObjectNotFoundError):
+                    await self._metadata(name)
+                    return False
+                raise
             if "NotImplemented" not in str(error):
                 raise
             # Some servers do not support If-None-Match. Fall back to a non-atomic check.
