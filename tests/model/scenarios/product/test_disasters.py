@@ -716,6 +716,22 @@ def test_store_of_manual_backups_learns_of_a_switch(world: Simulation, operation
     assert request(world, "EtcdCluster", FROM_STORE)
 
 
+def test_store_of_a_rebuilt_cluster_without_backups_learns_of_a_restore(world: Simulation) -> None:
+    world.user.create_cluster("a")
+    world.settle()
+    for name in ("a-first", "a-second"):
+        world.user.fill("a", 20)
+        world.user.back_up(name)
+        world.settle()
+    world.faults.lose_all_objects()
+    world.run(2)
+    assert request(world, "EtcdCluster", FROM_STORE) == []
+    request(world, "EtcdRestore", FROM_STORE | {"name": "a-first"})
+    world.faults.lose_all_objects()
+    world.run(2)
+    assert request(world, "EtcdCluster", FROM_STORE)
+
+
 def test_writes_that_a_restore_of_the_latest_point_has_undone_do_not_return(world: Simulation) -> None:
     start_production(world)
     expected = write_and_store(world)

@@ -72,6 +72,19 @@ def _find_stores(
         helpers = HelperSpec() if backup_settings_problems(spec.helpers, spec.store) else spec.helpers
         network = cluster.network if may_have_egress_rules(helpers, cluster.network) else None
         yield spec.store, layer_settings(helper_settings(cluster), helpers), network
+    if not schedules and not observed.last_backup and (store := _find_bootstrap_store(observed, cluster)):
+        yield store, helper_settings(cluster), cluster.network
+
+
+def _find_bootstrap_store(observed: Observation, cluster: EtcdClusterSpec) -> Store | None:
+    """Return the store of the restored backup if the cluster's manifest rebuilds it from there.
+
+    A copy that only started from another cluster's store does not write to it unless it restores from it again.
+    """
+    source, initial = observed.restore.status.source, cluster.bootstrap.from_
+    if source and initial and initial.store and _is_same_store(source.location.store, initial.store):
+        return source.location.store
+    return None
 
 
 def _build_announcement(observed: Observation, cluster_id: str, store: Store) -> Announcement:

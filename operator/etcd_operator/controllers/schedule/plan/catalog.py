@@ -83,6 +83,7 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
         return sentences(
             f"Retention is paused, because the store has {amount} of EtcdCluster {cluster}. A restore of the latest "
             "data would not return what the cluster has now. If the cluster has lost its data, restore it.",
+            "If it is a drill, give it its own prefix or path.",
             f"First run `{query.command} --latest` to see all candidates." if may_be_replaced else None,
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
         ) + _describe_acceptance(observed, max(head.last_time for head in pause.histories), has_writer=True)
