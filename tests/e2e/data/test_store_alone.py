@@ -73,7 +73,7 @@ def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server
     source: Manifest = {"store": store_of(etcd, s3)}
     apply_s3_secrets(etcd, s3)
     for name, bootstrap in (("original", {}), ("drill", {"from": source})):
-        etcd.create(members=1, bootstrap=bootstrap, deletionPolicy="Delete")
+        etcd.create(members=1, bootstrap=bootstrap, storage={"size": "1Gi", "deletionPolicy": "Delete"})
         etcd.put("writer", name)
         apply_backup(etcd, name, source["store"])
         wait_backup_state(etcd, name, "Completed")
