@@ -78,6 +78,7 @@ def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server
         apply_backup(etcd, name, source["store"])
         wait_backup_state(etcd, name, "Completed")
         etcd.cluster.delete("etcdbackups", etcd.namespace, name)
+        etcd.delete_client_pod()  # The next cluster has other certificates.
         etcd.delete()
         etcd.cluster.wait_until_gone("persistentvolumeclaims", etcd.namespace, labels=etcd.labels)
         with suspend_operator(etcd.cluster):  # Kubernetes creates it again, so that this counts as another site.
