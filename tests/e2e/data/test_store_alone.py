@@ -81,8 +81,7 @@ def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server
         etcd.delete_client_pod()  # The next cluster has other certificates.
         etcd.delete()
         etcd.cluster.wait_until_gone("persistentvolumeclaims", etcd.namespace, labels=etcd.labels)
-        with suspend_operator(etcd.cluster):  # Kubernetes creates it again, so that this counts as another site.
-            etcd.cluster.delete("configmaps", OPERATOR, ROOT_CA_CONFIG_MAP)
+        replace_site_ids(etcd, OPERATOR, etcd.namespace)
 
     etcd.apply(members=1, bootstrap={"from": source})
     message = etcd.wait_condition("BackupUnavailable", "2 histories", timeout=90)
@@ -90,6 +89,39 @@ def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server
     revision = re.findall(r"keys: from.name original and from.revision (\d+)", message)[0]
     etcd.create(members=1, bootstrap={"from": {**source, "name": "original", "revision": int(revision)}})
     assert etcd.read("writer") == "original"
+
+
+def test_copy_of_the_volumes_is_told_from_a_reinstalled_operator(etcd: Etcd, s3: S3Server) -> None:
+    source: Manifest = {"store": store_of(etcd, s3)}
+    apply_s3_secrets(etcd, s3)
+    etcd.create(members=1)
+
+    def back_up(name: str) -> None:
+        etcd.put("writer", name)
+        apply_backup(etcd, name, source["store"])
+        wait_backup_state(etcd, name, "Completed")
+
+    def restore_latest(name: str, phase: str) -> Manifest:
+        restore(etcd, name, clusterRef={"name": etcd.name}, safetySnapshot=False, **{"from": source})
+        return wait_restore_state(etcd, name, phase)
+
+    back_up("first")
+    replace_site_ids(etcd, OPERATOR)
+    back_up("reinstalled")
+    assert restore_latest("same-site", "Completed")["backup"] == "reinstalled"
+
+    back_up("original")
+    replace_site_ids(etcd, OPERATOR, etcd.namespace)
+    back_up("copy")
+    message = restore_latest("other-site", "Failed")["message"]
+    assert re.search(r"copies of the same volumes.* from.name copy .* from.name original ", message), message
+
+
+def replace_site_ids(etcd: Etcd, *namespaces: str) -> None:
+    """Give the namespaces the IDs that they would have in another Kubernetes cluster."""
+    with suspend_operator(etcd.cluster):  # Kubernetes creates the ConfigMaps again.
+        for namespace in namespaces:
+            etcd.cluster.delete("configmaps", namespace, ROOT_CA_CONFIG_MAP)
 
 
 def limit_cpu(etcd: Etcd) -> None:

@@ -137,7 +137,7 @@ class Observer:
         return replace(
             observed,
             image=await self._images.name(),
-            site=await self._site.id(),
+            site=await self._site.ids_for(namespace),
             cluster=await self._get_cluster(observed),
             claim_exists=claim is not None,
             secrets=secrets,

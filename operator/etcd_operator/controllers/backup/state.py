@@ -53,7 +53,7 @@ class Observation:
     expected: tuple[str, ...] = ()
     #: For a saved backup: the other EtcdBackups whose status its listing refutes, and whether their files exist.
     refuted: tuple[tuple[Manifest, bool], ...] = ()
-    #: For a new Job: the ID of this Kubernetes cluster. See `clients.kube.site`.
+    #: For a new Job: the IDs of this Kubernetes cluster. See `clients.kube.site`.
     site: str = ""
     #: Image for the Job. Empty if unknown.
     image: str = ""

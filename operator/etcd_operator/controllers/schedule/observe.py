@@ -105,7 +105,7 @@ async def with_recorder(
     recorder = replace(
         recorder,
         image=await context.agent_image.name(),
-        site=await context.site.id(),
+        site=await context.site.ids_for(namespace),
         operator_namespace=context.settings.pod_namespace,
         claim=KubeObject.optional(claim),
         pod=pods[-1] if pods else None,

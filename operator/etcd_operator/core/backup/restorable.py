@@ -67,6 +67,8 @@ def contents_of(backup: EtcdBackup) -> Contents:
         keys=backup.status.keys,
         revision=backup.status.revision,
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
+        started_at=backup.status.started_at,
+        completed_at=backup.status.completed_at,
         is_accepted=_is_accepted(backup),
         is_corrupt=backup.status.warning == "Corrupt",
         is_confirmed=backup.status.warning != "WithoutQuorum",

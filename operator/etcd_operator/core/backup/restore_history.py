@@ -15,7 +15,8 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
 from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
 
-Only a store has the entries `CLUSTER_ID.SITE/site`. SITE is a Kubernetes cluster that has had that data.
+Only a store has the entries `CLUSTER_ID.SITE/site`. SITE is a Kubernetes cluster that has had that data. It consists of
+IDs with dots between them, each of which exists in no other Kubernetes cluster. See `clients.kube.site`.
 """
 
 import re
@@ -199,12 +200,12 @@ def with_site(history: Collection[str], site: str, cluster_id: str | None = None
 
 
 def sites(history: Iterable[str]) -> dict[str, set[str]]:
-    """Return the sites in a history by etcd cluster ID. A cluster whose volumes were moved has several."""
+    """Return the site IDs in a history by etcd cluster ID. Two sets with a common ID are from the same site."""
     by_cluster: dict[str, set[str]] = {}
     for entry in history:
         if entry.endswith(SITE_SUFFIX):
-            cluster_id, _, site = entry.removesuffix(SITE_SUFFIX).partition(".")
-            by_cluster.setdefault(cluster_id, set()).add(site)
+            cluster_id, *site_ids = entry.removesuffix(SITE_SUFFIX).split(".")
+            by_cluster.setdefault(cluster_id, set()).update(site_ids)
     return by_cluster
 
 

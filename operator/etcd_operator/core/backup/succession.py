@@ -1,13 +1,14 @@
 """Decides whether the latest backup of an EtcdCluster can stand in for the earlier ones.
 
-It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or if most
-keys without a lease were deleted or replaced in between. A backup without key ages cannot rule that out. The earlier
-backups are then *held*: retention pauses, and no restore picks a backup by default. The user ends this by accepting a
-later backup, which the comparison then starts from.
+It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or from
+volumes that were rolled back. Nor can it if most keys without a lease were deleted or replaced in between. A backup
+without key ages cannot rule that out. The earlier backups are then *held*: retention pauses, and no restore picks a
+backup by default. The user ends this by accepting a later backup, which the comparison then starts from.
 """
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 
 from etcd_operator.core.backup.key_ages import RANKS, KeyAges
 from etcd_operator.core.backup.restore_history import former_cluster_ids, lineage, restored_revision, source_cluster_ids
@@ -18,7 +19,8 @@ COLLAPSE_FRACTION = 0.5
 TURNOVER_FRACTION = 0.9
 #: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
 HOLD_EXPLANATION = (
-    "The data is unrelated, most keys without a lease were deleted or replaced, or the latest backup has no key ages."
+    "The data is unrelated, the volumes were rolled back, most keys without a lease were deleted or replaced, or the "
+    "latest backup has no key ages."
 )
 
 
@@ -31,6 +33,8 @@ class Contents:
     keys: int | None = None
     revision: int | None = None
     key_ages: KeyAges | None = None
+    started_at: datetime | None = None
+    completed_at: datetime | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
     is_accepted: bool = False
     #: etcd reported that the members' data was inconsistent.
@@ -55,6 +59,16 @@ class Contents:
         """Return whether a restore is known to have gone back to before this backup."""
         restored = restored_revision(later_history, self.cluster_id)
         return restored is not None and self.revision is not None and restored < self.revision
+
+    def is_ahead_of(self, later: "Contents") -> bool:
+        """Return whether the revision of one etcd cluster went backward, as after a rollback of its volumes.
+
+        Backups that overlap can read their revisions in either order, and a member without a quorum can be behind.
+        """
+        if not (self.completed_at and later.started_at and self.revision and later.revision):
+            return False
+        is_comparable = self.completed_at < later.started_at and later.is_confirmed and not self.is_corrupt
+        return is_comparable and self.cluster_id == later.cluster_id and self.revision > later.revision
 
     @property
     def permanent_keys(self) -> int | None:
@@ -186,6 +200,7 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
     held, smallest_later, smallest_since_restore = [], latest, latest
+    rolled_back = _find_rolled_back(series, history)
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
@@ -193,13 +208,28 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
         is_replaced = backup.cluster_id in related_ids and latest.has_replaced_keys(backup)
         may_be_replaced = latest.key_ages is None and backup is not latest and backup.max_permanent_keys != 0
         is_only_recorded = smallest_since_restore.has_lost_recorded_keys(backup)
-        if is_unrelated or is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded:
+        lacks_keys = is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded
+        if is_unrelated or lacks_keys or backup.name in rolled_back:
             held.append(backup)
         if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
         if backup.cluster_id in related_ids and not backup.was_undone(history):
             smallest_since_restore = min(smallest_since_restore, backup, key=_key_count)
     return held[::-1]
+
+
+def _find_rolled_back(series: Sequence[Contents], history: frozenset[str]) -> set[str]:
+    """Return the names of the backups with writes that their etcd cluster has lost, unless they were restored."""
+    names = set()
+    lowest_later: dict[str, Contents] = {}
+    for backup in reversed(series):
+        later = lowest_later.get(backup.cluster_id)
+        if later and backup.is_ahead_of(later):
+            if (restored_revision(history, backup.cluster_id) or 0) < (backup.revision or 0):
+                names.add(backup.name)
+        elif backup.is_confirmed and not backup.is_corrupt:
+            lowest_later[backup.cluster_id] = min(later or backup, backup, key=lambda item: item.revision or 0)
+    return names
 
 
 def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> frozenset[str]:

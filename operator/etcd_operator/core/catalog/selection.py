@@ -16,6 +16,7 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
+from etcd_operator.core.catalog.volume_copies import SiteBackups, VolumeCopies
 from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import from_milliseconds
@@ -31,6 +32,7 @@ MAX_CANDIDATES = 3
 MANIFEST_WAIT = timedelta(minutes=5)
 #: A target time can be more recent than the last segment. The next one is due within this period.
 NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
+VOLUME_COPY_EXPLANATION = "Several Kubernetes clusters have stored backups of copies of the same volumes."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -104,7 +106,8 @@ class Candidate:
         is_time_exact: False for a revision in the middle of the recording, whose time only its segment shows.
         may_be_replaced: A restore or rollback was announced for this data, and its outcome is unknown.
         is_announced_source: It is what such a restore or rollback was returning to.
-        may_be_drill: See `Timelines.drills_behind`.
+        may_be_drill: See `Timelines.drills_behind`. For a held backup, it is from one of the rival `VolumeCopies`.
+        site: How to recognize its Kubernetes cluster, or "" if that needs no mention.
     """
 
     cluster_id: str
@@ -119,6 +122,7 @@ class Candidate:
     may_be_replaced: bool = False
     is_announced_source: bool = False
     may_be_drill: bool = False
+    site: str = ""
 
     @classmethod
     def of(cls, point: Point) -> Self:
@@ -170,9 +174,15 @@ def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
 
 
 def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate]:
-    """Return the earlier backups because of which `select` refuses the latest point of the only head."""
+    """Return the earlier backups because of which `select` refuses the latest point of the only head.
+
+    The caller has removed the backups of superseded `VolumeCopies` from the catalog.
+    """
     timelines = Timelines.of(catalog, cluster)
     heads = timelines.heads()
+    if rivals := _find_rivals(catalog, timelines, heads):
+        *earlier, _ = sorted(rivals, key=lambda site: site.backups[-1].started_at)
+        return [replace(_last_candidate_in(site), may_be_drill=True) for site in earlier]
     ancestry = timelines.ancestry(heads[0]) if len(heads) == 1 else []
     if ancestry and (hidden := timelines.hidden_by(heads[0])):
         return [last_candidate(catalog, timelines, hidden)]
@@ -236,6 +246,8 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
     facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
     if candidate.may_be_drill:
         facts += ", copied from one Kubernetes cluster to another (a drill or a failover)"
+    if candidate.site:
+        facts += f", {candidate.site}"
     if candidate.may_be_replaced:
         facts += ", which a restore may have replaced"
     if candidate.is_announced_source:
@@ -278,6 +290,8 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
         return _refuse(
             ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest, _describe_last_backup(catalog, query)
         )
+    copies = VolumeCopies.of(catalog, query.cluster)
+    suitable = [base for base in suitable if base.name not in copies.superseded] or suitable
     best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
     if len(best) > 1:
         bases = list(best.values())[-MAX_CANDIDATES:]
@@ -288,6 +302,8 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
             f"Several histories have recorded {target}. To choose one, also {advice} with one of the backups {names}.",
         )
     (base,) = best.values()
+    if not query.name and (base.name in copies.superseded or copies.rivals_with(base)):
+        return _refuse_target_of_copy(query, copies, suitable)
     if target.time and not query.name and (originals := _find_living_ancestors(catalog, base, query.cluster)):
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
@@ -298,6 +314,23 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
     if target.time:
         return Point(base=base, revision=None, time=target.time)
     return _point_at(catalog, base, target.revision or 0)
+
+
+def _refuse_target_of_copy(query: Query, copies: VolumeCopies, suitable: Sequence[BackupManifest]) -> Failed:
+    ordered = sorted(suitable, key=_suitability_as_base)
+    best = {site: base for site in copies.all for base in ordered if base.name in site.names}
+    offers = [f"{base.name} ({_describe_site(site)})" for site, base in best.items()]
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        VOLUME_COPY_EXPLANATION,
+        f"To restore {query.target}, also {_name_advice(query)} with {' or '.join(offers[:MAX_CANDIDATES])}.",
+        "Or accept a backup of production, and try again." if copies.rivals_with(suitable[-1]) else "",
+    )
+
+
+def _describe_site(site: SiteBackups) -> str:
+    count = "1 backup" if len(site.backups) == 1 else f"{len(site.backups)} backups"
+    return f"from the Kubernetes cluster with {count} since {site.backups[0].started_at}"
 
 
 def _describe_last_backup(catalog: Catalog, query: Query) -> str:
@@ -359,8 +392,11 @@ def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revis
 
 
 def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
+    catalog = VolumeCopies.of(catalog, query.cluster).without_superseded(catalog)
     timelines = Timelines.of(catalog, query.cluster)
     heads = timelines.heads()
+    if rivals := _find_rivals(catalog, timelines, heads):
+        return _refuse_rivals(catalog, query, rivals)
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
         return _refuse_missing_base(catalog, query, without_base, now)
     if len(heads) > 1:
@@ -394,6 +430,39 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             *(_describe_point(candidate, query) for candidate in candidates),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
+
+
+def _find_rivals(catalog: Catalog, timelines: Timelines, heads: Sequence[Timeline]) -> list[SiteBackups]:
+    """Return the rival copies of the volumes, unless a head has its last point elsewhere."""
+    copies = VolumeCopies.of(catalog, timelines.known)
+    if not copies.undecided:
+        return []
+    points = [_last_point(catalog, timelines.ancestry(head)) for head in heads]
+    rivals = [copies.rivals_with(point.base) if point else [] for point in points]
+    return rivals[0] if rivals and all(item == rivals[0] for item in rivals) else []
+
+
+def _last_candidate_in(site: SiteBackups) -> Candidate:
+    """Return the last backup alone. A segment names no site, so a replay could continue with another copy's writes."""
+    backup = site.last_backup
+    point = Point(base=backup, revision=backup.revision, time=parse_timestamp(backup.started_at))
+    return replace(Candidate.of(point), site=_describe_site(site))
+
+
+def _refuse_rivals(catalog: Catalog, query: Query, rivals: Sequence[SiteBackups]) -> Failed:
+    backups = [site.last_backup for site in rivals]
+    replay_advice = (
+        "The candidates lack the later recorded writes, which can be from any copy. To replay them onto a candidate, "
+        "give a time instead of its revision."
+    )
+    has_later_writes = any(catalog.reach(backup) > backup.revision for backup in backups)
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        VOLUME_COPY_EXPLANATION,
+        replay_advice if has_later_writes else "",
+        "Choose one.",
+        _describe_within_limit([_last_candidate_in(site) for site in reversed(rivals)], query),
+    )
 
 
 def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) -> Failed:
@@ -566,6 +635,10 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             if point := _last_point_without_base(catalog, ancestor):
                 return point
             continue
+        if ancestor.revision:  # If the volumes were rolled back, the last backup need not be the restored one.
+            bases.sort(key=lambda base: base.revision)
+        elif any(base.revision > bases[-1].revision for base in bases):
+            bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
             regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
@@ -672,6 +745,8 @@ def _contents(manifest: BackupManifest) -> Contents:
         keys=manifest.keys,
         revision=manifest.revision,
         key_ages=manifest.key_ages,
+        started_at=parse_timestamp(manifest.started_at),
+        completed_at=parse_timestamp(manifest.completed_at),
         is_corrupt=manifest.corrupt,
         is_confirmed=manifest.confirmed,
         history=frozenset(manifest.history),

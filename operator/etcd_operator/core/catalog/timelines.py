@@ -3,7 +3,7 @@
 A *timeline* is the history of one etcd cluster ID. Each restore, rollback and quorum recovery starts a child of the
 timeline that its data comes from. A timeline has *ended* if one of these is true:
 
-- Its EtcdCluster replaced it.
+- Its EtcdCluster replaced it, and was not a copy of its volumes in another site.
 - A child started, and the timeline has stored nothing since. Otherwise both lived on, as after a restore drill.
 - The user accepted other data of its EtcdCluster, and the timeline has stored nothing since. A choice that is applied
   again, as from Git after the next disaster, keeps the time of its first use.
@@ -115,7 +115,7 @@ class Timelines:
     Attributes:
         all: Sorted by `last_time`. They include children that have stored nothing yet.
         histories: The entries of each EtcdCluster's restore history, by "NAMESPACE/NAME".
-        last_sites: By etcd cluster ID, the site of its newest backup, if that names one.
+        last_sites: By etcd cluster ID, the site IDs of its newest backup.
     """
 
     all: tuple[Timeline, ...]
@@ -202,7 +202,7 @@ class Timelines:
     def _is_ended_by(self, cluster: str, timeline: Timeline) -> bool:
         """Whether something that the EtcdCluster `cluster` did has ended the timeline."""
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
-        if is_own and timeline.cluster_id in former_cluster_ids(history):
+        if is_own and timeline.cluster_id in former_cluster_ids(history) and not self._has_moved(cluster, timeline):
             return True
         successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.cluster_id)]
         times = []
@@ -215,17 +215,26 @@ class Timelines:
             times += [fork.time for fork in successions if fork.time > timeline.last_time]
         return any(timeline.last_time <= time for time in times)
 
+    def _has_moved(self, cluster: str, timeline: Timeline) -> bool:
+        """Whether all forks since the timeline's start were in other sites, so that a copy has replaced it."""
+        start = self._fork_of(timeline)
+        others = (fork for fork in _forks(self.histories[cluster]) if fork.child != timeline.cluster_id)
+        later = [fork for fork in others if start is None or fork.time >= start.time]
+        return bool(later) and all(
+            fork.child in self._sites and self._may_be_drill_beside(fork, timeline.cluster_id) for fork in later
+        )
+
     def _choice_can_end(self, cluster: str, choice: Acceptance, timeline: Timeline) -> bool:
         if choice.cluster_id == timeline.cluster_id:
             return False
         fork = self._forks_by_child[cluster].get(choice.cluster_id)
         # A drill can rehearse the restore of a chosen point, even in the site that production has left.
-        return not (fork and _came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
+        return not (fork and came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
 
     def _may_be_drill_beside(self, fork: Fork, cluster_id: str) -> bool:
         """Whether the fork happened in another site than that etcd cluster's, which may therefore still be running."""
         last_sites = self.last_sites.get(cluster_id) or self._sites.get(cluster_id, set())
-        is_same_site = last_sites <= self._sites.get(fork.child, set())
+        is_same_site = not last_sites or bool(last_sites & self._sites.get(fork.child, set()))
         return not (is_same_site or fork.child in self._known_ids or self._has_outlasted(fork, self.find(cluster_id)))
 
     def _has_outlasted(self, fork: Fork, timeline: Timeline | None) -> bool:
@@ -256,7 +265,7 @@ class Timelines:
             choice.cluster_id
             for cluster, history in self.histories.items()
             for choice in acceptances(history)
-            if not _came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
+            if not came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
         )
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
@@ -285,18 +294,19 @@ def _forks(history: frozenset[str]) -> tuple[Fork, ...]:
     return tuple(forks(history))
 
 
-def _choices(history: frozenset[str]) -> list[Acceptance]:
+@lru_cache(maxsize=16)
+def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
     """Return the acceptances. Those of restores of the same point all have the time of the first."""
     fork_of = {fork.child: fork for fork in _forks(history)}
     first_times: dict[tuple[str, int | None], datetime] = {}
     choices = []
     for choice in sorted(acceptances(history), key=lambda choice: choice.time):
         fork = fork_of.get(choice.cluster_id)
-        if fork and _came_with(choice, fork):
+        if fork and came_with(choice, fork):
             choices.append(replace(choice, time=first_times.setdefault((fork.parent, fork.revision), choice.time)))
         else:
             choices.append(choice)
-    return choices
+    return tuple(choices)
 
 
 def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
@@ -304,7 +314,8 @@ def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
     return {cluster_id: sites(manifest.history).get(cluster_id, set()) for cluster_id, manifest in newest.items()}
 
 
-def _came_with(choice: Acceptance, fork: Fork | None) -> bool:
+def came_with(choice: Acceptance, fork: Fork | None) -> bool:
+    """Whether the choice is that of the restore which caused the fork, as opposed to a later accepted backup."""
     return fork is not None and choice.time <= fork.time
 
 

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.store.catalog import read_catalog
+from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.pod import Purpose
@@ -351,3 +352,31 @@ def test_unreadable_store_and_old_listing_prove_nothing(world: Simulation) -> No
         world.wait_for_scheduled_backups(1)
     world.bucket.set_state("unreachable")
     world.run(20, seconds=60)
+
+
+def move_volumes(world: Simulation) -> None:
+    """Make this look like another Kubernetes cluster with a copy of the same objects and volumes."""
+    root_ca = world.store.get("ConfigMap", ROOT_CA_CONFIG_MAP)
+    assert root_ca is not None
+    world.store.remove(root_ca)
+    namespace = root_ca["metadata"]["namespace"]
+    world.store.create({"kind": "ConfigMap", "metadata": {"name": ROOT_CA_CONFIG_MAP, "namespace": namespace}})
+    world.operator.restart()
+
+
+@BOTH_KINDS
+def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation, fields: dict[str, Any]) -> None:
+    start(world, keep_last=1, **fields)
+    original = last_backup(world).name
+    move_volumes(world)
+    run_schedule(world, 3)
+    assert is_paused(world)
+    assert "copies of the same volumes" in message(world)
+    assert original in world.bucket.backups
+
+    world.user.accept_last_backup("a")
+    world.settle()
+    assert not is_paused(world)
+    run_schedule(world, 2)
+    assert not is_paused(world)
+    assert original not in world.bucket.backups

@@ -761,12 +761,12 @@ def test_fork_without_files_does_not_make_a_drill_take_over() -> None:
 
 
 def test_rebuild_after_the_operator_was_reinstalled_is_no_drill() -> None:
-    original = (backup_in("old", "a1", 0, 90), backup_in("new", "a1", 5, 100))
-    assert point(catalog(*original, backup_in("new", "d1", 61, 9000, COPIED))) == (name_at(61), 9000)
+    original = (backup_in("old.ns1", "a1", 0, 90), backup_in("new.ns1", "a1", 5, 100))
+    assert point(catalog(*original, backup_in("new.ns2", "d1", 61, 9000, COPIED))) == (name_at(61), 9000)
 
 
 def test_rebuild_before_the_operator_was_reinstalled_is_no_drill() -> None:
-    rebuilt = (backup_in("east", "d1", 61, 9000, COPIED), backup_in("new", "d1", 70, 9100, COPIED))
+    rebuilt = (backup_in("east.ns1", "d1", 61, 9000, COPIED), backup_in("new.ns1", "d1", 70, 9100, COPIED))
     assert point(catalog(ORIGINAL, *rebuilt)) == (name_at(70), 9100)
 
 

@@ -14,7 +14,12 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.core.backup.restore_history import forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
-from etcd_operator.core.catalog.selection import Query, describe_candidates, schedule_restore_command
+from etcd_operator.core.catalog.selection import (
+    VOLUME_COPY_EXPLANATION,
+    Query,
+    describe_candidates,
+    schedule_restore_command,
+)
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
 from etcd_operator.core.continuous.segments import cluster_id_of
 from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS
@@ -87,6 +92,12 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
             f"First run `{query.command} --latest` to see all candidates." if may_be_replaced else None,
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
         ) + _describe_acceptance(observed, max(head.last_time for head in pause.histories), has_writer=True)
+    if any(item.may_be_drill for item in pause.stored):
+        return sentences(
+            f"Retention is paused, and a restore of the latest data is refused. {VOLUME_COPY_EXPLANATION}",
+            "If one is a drill, give it its own prefix or path, and follow the rest of this advice only in production.",
+            f"If data was lost, run `{query.command} --latest` to see the candidates.",
+        ) + _describe_acceptance(observed, _after_last(pause.stored))
     cause = (
         _describe_held(observed, pause.held) if pause.held else f"the latest backup may lack data. {HOLD_EXPLANATION}"
     )
@@ -97,7 +108,11 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
         "If data was lost, restore it.",
         describe_candidates(map(candidate_of, pause.stored), query),
-    ) + _describe_acceptance(observed, max(item.time for item in pause.stored) + timedelta(seconds=1))
+    ) + _describe_acceptance(observed, _after_last(pause.stored))
+
+
+def _after_last(points: Sequence[StoredPoint]) -> datetime:
+    return max(point.time for point in points) + timedelta(seconds=1)
 
 
 def _describe_held(observed: Observation, held: Sequence[Contents]) -> str:

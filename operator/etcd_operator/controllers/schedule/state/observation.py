@@ -119,7 +119,7 @@ class RecorderState:
 
     Attributes:
         image: The agent's image, or "" if it is unknown.
-        site: The ID of this Kubernetes cluster. See `clients.kube.site`.
+        site: The IDs of this Kubernetes cluster. See `clients.kube.site`.
         claim: That of a volume store.
         pod, warnings: The newest pod, and its Warning events if it has not started.
         report: The response of a pod, or None if none responded.

@@ -1,0 +1,239 @@
+"""A drill in "west" runs on a copy of the volumes of production in "east". Both have the cluster ID "a1"."""
+
+import re
+from typing import Any
+
+import pytest
+
+from etcd_operator.core.backup.restore_history import with_site
+from etcd_operator.core.catalog.listing import Catalog, StoredBackup
+from etcd_operator.core.catalog.selection import Point, Query, select
+from etcd_operator.core.catalog.summary import summarize
+from etcd_operator.core.catalog.summary_status import held_backups, parse_summary
+from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.protocol import Failed
+from etcd_operator.core.kube.timestamps import timestamp
+from support.catalogs import accepted, at, backup, catalog, forked, markers, name_at, segments
+
+DAY = 24 * 60
+#: The IDs of the operator's namespace and of the cluster's.
+EAST, WEST, NORTH = "east.ns1", "west.ns2", "north.ns3"
+
+
+def backup_in(
+    site: str, minute: int, revision: int, cluster_id: str = "a1", history: tuple[str, ...] = (), **fields: Any
+) -> StoredBackup:
+    return backup(cluster_id, minute, revision, history=tuple(with_site(history, site, cluster_id)), **fields)
+
+
+PRODUCTION = (backup_in(EAST, 0, 100), backup_in(EAST, 60, 200))
+COPY = backup_in(WEST, 90, 150)
+
+
+def known(cluster_id: str = "", history: tuple[str, ...] = ()) -> KnownCluster:
+    return KnownCluster(key="ns/a", cluster_id=cluster_id, history=history)
+
+
+def choose(stored: Catalog, cluster: KnownCluster | None = None, **fields: Any) -> Point | Failed:
+    return select(stored, Query(cluster=cluster or known(), **fields), at(10**6))
+
+
+def chosen(stored: Catalog, cluster: KnownCluster | None = None, **fields: Any) -> str:
+    result = choose(stored, cluster, **fields)
+    assert isinstance(result, Point), result
+    return result.base.name
+
+
+def refusal(stored: Catalog, cluster: KnownCluster | None = None, **fields: Any) -> str:
+    result = choose(stored, cluster, **fields)
+    assert isinstance(result, Failed), result
+    return result.message
+
+
+def offered(stored: Catalog, cluster: KnownCluster | None = None) -> list[str]:
+    """Return the backups that a refusal offers, after checking that each can be selected as it is printed."""
+    offers = re.findall(r"from\.name (\S+) and from\.revision (\d+)", refusal(stored, cluster))
+    return [chosen(stored, cluster, name=name, target=Target(revision=int(revision))) for name, revision in offers]
+
+
+@pytest.mark.parametrize("cluster", [known(), known("a1")], ids=["rebuild", "in-place"])
+@pytest.mark.parametrize("revision", [150, 900], ids=["behind", "ahead"])
+def test_later_backup_of_a_copy_is_not_the_latest(cluster: KnownCluster, revision: int) -> None:
+    stored = catalog(*PRODUCTION, backup_in(WEST, 90, revision))
+    assert offered(stored, cluster) == [name_at(90), name_at(60)]
+    assert f"2 backups since {timestamp(at(0))}: from.name {name_at(60)}" in refusal(stored, cluster)
+
+
+def test_original_that_continues_does_not_end_its_copy() -> None:
+    assert offered(catalog(*PRODUCTION, COPY, backup_in(EAST, 120, 300))) == [name_at(90), name_at(120)]
+
+
+def test_each_of_two_copies_is_offered() -> None:
+    assert offered(catalog(*PRODUCTION, COPY, backup_in(NORTH, 100, 160))) == [name_at(100), name_at(90), name_at(60)]
+
+
+@pytest.mark.parametrize(
+    "history",
+    [
+        forked("a1", 100, "d1", 80, replaced="a1"),
+        forked("a1", None, "d1", 80, replaced="a1"),
+        forked("a1", 100, "d1", 80, replaced="a1") + accepted("d1", 79),
+    ],
+    ids=["restore", "quorum-recovery", "chosen-restore"],
+)
+def test_copy_that_replaces_its_data_does_not_end_the_original(history: tuple[str, ...]) -> None:
+    assert offered(catalog(*PRODUCTION, backup_in(WEST, 90, 9000, "d1", history))) == [name_at(90), name_at(60)]
+
+
+def test_copy_that_is_rebuilt_from_its_own_backup_does_not_end_the_original() -> None:
+    rebuilt = backup_in("west.ns9", 120, 9000, "d1", forked("a1", 150, "d1", 100) + accepted("d1", 99))
+    assert offered(catalog(*PRODUCTION, COPY, rebuilt)) == [name_at(120), name_at(60)]
+
+
+def test_refusal_says_that_the_candidates_lack_recorded_writes() -> None:
+    assert "recorded" not in refusal(catalog(*PRODUCTION, COPY))
+    assert "recorded" in refusal(catalog(*PRODUCTION, COPY, segments("a1", 101, 260, 0, 95)))
+
+
+def test_acceptance_ends_the_earlier_backups_of_the_other_site() -> None:
+    kept = (backup_in(EAST, 120, 300), backup_in(EAST, 130, 310, history=accepted("a1", 120)))
+    assert chosen(catalog(*PRODUCTION, COPY, *kept)) == name_at(130)
+    assert offered(catalog(*PRODUCTION, COPY, *kept, backup_in(WEST, 140, 170))) == [name_at(140), name_at(130)]
+
+
+def test_accepted_backup_does_not_give_way_to_a_later_copy() -> None:
+    assert offered(catalog(*PRODUCTION, COPY), known("a1", accepted("a1", 60))) == [name_at(90), name_at(60)]
+
+
+def test_restored_cluster_keeps_the_data_that_the_user_has_chosen() -> None:
+    history = forked("a1", 200, "c1", 100, replaced="a1") + accepted("c1", 99)
+    stored = catalog(*PRODUCTION, COPY, backup_in(EAST, 120, 9000, "c1", history))
+    assert chosen(stored, known("c1", history)) == name_at(120)
+
+
+@pytest.mark.parametrize(("days", "has_taken_over"), [(31, False), (33, True)])
+def test_moved_volumes_take_over_after_a_month(days: int, has_taken_over: bool) -> None:
+    result = choose(catalog(*PRODUCTION, backup_in(WEST, 90, 300), backup_in(WEST, days * DAY, 900)))
+    assert isinstance(result, Point) == has_taken_over
+
+
+@pytest.mark.parametrize(
+    "sites",
+    [["reinstalled.ns1"], ["east.ns2"], ["ns1"], ["reinstalled.ns1", "reinstalled.ns2"]],
+    ids=["operator", "namespace", "forbidden", "one-after-the-other"],
+)
+def test_recreated_namespaces_in_the_same_site_are_no_copy(sites: list[str]) -> None:
+    later = [backup_in(site, 90 + index, 300 + index) for index, site in enumerate(sites)]
+    assert chosen(catalog(*PRODUCTION, *later)) == later[-1].name
+
+
+def test_copy_of_another_etcdcluster_does_not_matter() -> None:
+    others = (backup_in(EAST, 1, 100, "b1", cluster="b"), backup_in(WEST, 91, 150, "b1", cluster="b"))
+    assert chosen(catalog(*PRODUCTION, *others), schedule="s") == name_at(60)
+
+
+def test_drill_is_recognized_if_no_operator_can_identify_its_own_namespace() -> None:
+    drill = backup_in("ns2", 90, 9000, "d1", forked("a1", 100, "d1", 80))
+    assert offered(catalog(backup_in("ns1", 0, 100), drill)) == [name_at(90), name_at(0)]
+
+
+RECORDED = (*PRODUCTION, COPY, segments("a1", 101, 300, 0, 130))
+KEPT = backup_in(EAST, 130, 300, history=accepted("a1", 120))
+
+
+def test_time_needs_a_base_until_the_user_has_decided() -> None:
+    target = Target(time=at(100))
+    assert all(name in refusal(catalog(*RECORDED), target=target) for name in (name_at(60), name_at(90)))
+    assert chosen(catalog(*RECORDED), target=target, name=name_at(60)) == name_at(60)
+    assert chosen(catalog(*RECORDED, KEPT), target=target) == name_at(60)
+
+
+@pytest.mark.parametrize("later", [(), (KEPT,)], ids=["undecided", "superseded"])
+def test_time_that_only_the_copy_has_recorded_needs_a_base(later: tuple[StoredBackup, ...]) -> None:
+    recorded = (segments("a1", 101, 220, 0, 70), segments("a1", 501, 600, 90, 110))
+    message = refusal(catalog(*PRODUCTION, backup_in(WEST, 90, 500), *recorded, *later), target=Target(time=at(100)))
+    assert f"{name_at(90)} (from the Kubernetes cluster with 1 backup since" in message
+
+
+def test_acceptance_of_a_backup_in_another_store_chooses_no_copy() -> None:
+    stored = catalog(*PRODUCTION, COPY, backup_in(WEST, 140, 900))
+    assert offered(stored, known("a1", accepted("a1", 130))) == [name_at(140), name_at(60)]
+
+
+def test_accepted_manual_backup_wins_over_the_scheduled_one_of_a_copy() -> None:
+    stored = catalog(*RECORDED, backup_in(EAST, 120, 280, name="manual"))
+    assert chosen(stored, known("a1", accepted("a1", 120))) == name_at(60)
+
+
+def test_restore_without_a_backup_does_not_guess_its_side() -> None:
+    history = forked("a1", 200, "c1", 100, replaced="a1") + accepted("c1", 99)
+    assert offered(catalog(*PRODUCTION, backup_in(WEST, 90, 200)), known("c1", history)) == [name_at(90), name_at(60)]
+
+
+def test_original_outlasts_a_copy_that_had_higher_revisions() -> None:
+    later = (backup_in(WEST, 90, 900), backup_in(EAST, 120, 300), backup_in(EAST, 33 * DAY, 400))
+    assert chosen(catalog(*PRODUCTION, *later)) == name_at(33 * DAY)
+
+
+def test_superseded_copy_does_not_disturb_a_later_failover() -> None:
+    history = forked("a1", 300, "c1", 200)
+    stored = catalog(*PRODUCTION, COPY, KEPT, backup_in(NORTH, 210, 9000, "c1", history))
+    assert chosen(stored, known("c1", history)) == name_at(210)
+
+
+REPLACED = forked("a1", 100, "d1", 80, replaced="a1")
+
+
+def test_restore_in_a_copy_that_has_no_backup_does_not_end_the_original() -> None:
+    assert chosen(catalog(*PRODUCTION, *markers(with_site(REPLACED, WEST)))) == name_at(60)
+
+
+def test_accepted_original_is_the_latest_although_its_copy_was_restored() -> None:
+    copy = (backup_in(WEST, 90, 9000, "d1", REPLACED), *markers(with_site(REPLACED, WEST)))
+    assert chosen(catalog(*PRODUCTION, *copy, KEPT)) == name_at(130)
+
+
+@pytest.mark.parametrize("cluster", [known(), known("a1")], ids=["rebuild", "in-place"])
+def test_safety_snapshot_of_a_copy_is_not_offered_as_the_original(cluster: KnownCluster) -> None:
+    copy = (backup_in(WEST, 70, 250, safety_snapshot=True), backup_in(WEST, 90, 9000, "d1", REPLACED))
+    assert offered(catalog(*PRODUCTION, *copy), cluster) == [name_at(90), name_at(60)]
+
+
+@pytest.mark.parametrize(("last", "held"), [(COPY, 60), (backup_in(EAST, 120, 300), 90)], ids=["copy", "original"])
+def test_schedule_holds_the_last_backup_of_the_other_site(last: StoredBackup, held: int) -> None:
+    summary = parse_summary(summarize(catalog(*{*PRODUCTION, COPY, last}), "s", known("a1")), at(200))
+    assert summary
+    assert [(point.backup, point.may_be_drill) for point in held_backups(summary, known("a1"))] == [
+        (name_at(held), True)
+    ]
+
+
+# --- A copy that has the same site: the volumes were rolled back, or the whole Kubernetes cluster was cloned.
+
+ROLLED_BACK = (*PRODUCTION, backup_in(EAST, 90, 150))
+
+
+@pytest.mark.parametrize("later", [(), (backup_in(EAST, 120, 900),)], ids=["behind", "caught-up"])
+def test_backup_with_a_higher_revision_than_a_later_one_is_held(later: tuple[StoredBackup, ...]) -> None:
+    assert offered(catalog(*ROLLED_BACK, *later)) == [name_at(60), name_at(120 if later else 90)]
+
+
+def test_backups_that_ran_at_the_same_time_may_have_any_order() -> None:
+    slow = backup_in(EAST, 60, 200, completed_at=timestamp(at(62)))
+    assert chosen(catalog(slow, backup_in(EAST, 61, 199))) == name_at(61)
+
+
+def test_accepted_backup_of_rolled_back_volumes_is_the_latest() -> None:
+    assert chosen(catalog(*ROLLED_BACK), known("a1", accepted("a1", 90))) == name_at(90)
+
+
+@pytest.mark.parametrize(("minute", "revision"), [(60, 200), (90, 150)])
+def test_restore_without_a_backup_inherits_the_side_that_was_chosen(minute: int, revision: int) -> None:
+    history = forked("a1", revision, "c1", 100, replaced="a1") + accepted("c1", 99)
+    assert chosen(catalog(*ROLLED_BACK, *markers(history))) == name_at(minute)
+
+
+def test_replay_does_not_start_before_an_accepted_rollback() -> None:
+    stored = catalog(*PRODUCTION, segments("a1", 101, 260, 0, 80), backup_in(EAST, 90, 150, name="manual"))
+    assert chosen(stored, known("a1", accepted("a1", 90))) == "manual"
