@@ -186,6 +186,10 @@ def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
     assert find_extra_base(observed)
 
 
+def test_recorder_of_imported_objects_gets_a_base_that_names_its_site() -> None:
+    assert find_extra_base(with_backup(recorded(1), 0, recreated=True))
+
+
 def test_extra_bases_follow_a_change_of_keys_one_at_a_time() -> None:
     observed = with_backup(recorded(2), 0, good=False)
     assert not find_extra_base(observed)

@@ -215,6 +215,9 @@ def _extra_base_interval(observed: Observation) -> timedelta:
 
 def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> bool:
     """Whether a short replay from this backup reaches the present, and needs only the present keys."""
+    # The volumes may have been imported too. Only a new backup shows the store that a copy adds to its segments.
+    if backup.recreated:
+        return False
     # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
     is_recent = span.last_revision < min(MAX_REVISION_GROWTH * backup.revision, backup.revision + MAX_REPLAY_REVISIONS)
     has_present_keys = set(backup.recipients) == set(observed.schedule.spec.recipients)
