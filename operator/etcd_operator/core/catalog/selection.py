@@ -7,6 +7,7 @@ data that this one lacks, `select` refuses, and names the candidates.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from itertools import chain
 from typing import Any, NamedTuple, Self
 
 from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
@@ -180,10 +181,10 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
     """
     timelines = Timelines.of(catalog, cluster)
     heads = timelines.heads()
-    if rivals := _find_rivals(catalog, timelines, heads):
-        *earlier, _ = sorted(rivals, key=lambda site: site.backups[-1].started_at)
-        return [replace(_last_candidate_in(site), may_be_drill=True) for site in earlier]
     ancestry = timelines.ancestry(heads[0]) if len(heads) == 1 else []
+    if ancestry and (rivals := _find_rivals(catalog, timelines, heads)):
+        *earlier, _ = sorted(rivals[heads[0]], key=lambda site: site.backups[-1].started_at)
+        return [replace(_last_candidate_in(site), may_be_drill=True) for site in earlier]
     if ancestry and (hidden := timelines.hidden_by(heads[0])):
         return [last_candidate(catalog, timelines, hidden)]
     point = _last_point(catalog, ancestry)
@@ -324,7 +325,9 @@ def _refuse_target_of_copy(query: Query, copies: VolumeCopies, suitable: Sequenc
         ErrorCode.BACKUP_AMBIGUOUS,
         VOLUME_COPY_EXPLANATION,
         f"To restore {query.target}, also {_name_advice(query)} with {' or '.join(offers[:MAX_CANDIDATES])}.",
-        "Or accept a backup of production, and try again." if copies.rivals_with(suitable[-1]) else "",
+        "Or first accept a backup of production, as the status of its schedule describes."
+        if copies.rivals_with(suitable[-1])
+        else "",
     )
 
 
@@ -396,7 +399,8 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     timelines = Timelines.of(catalog, query.cluster)
     heads = timelines.heads()
     if rivals := _find_rivals(catalog, timelines, heads):
-        return _refuse_rivals(catalog, query, rivals)
+        others = [last_candidate(catalog, timelines, head) for head in heads if head not in rivals]
+        return _refuse_rivals(catalog, query, list(dict.fromkeys(chain(*rivals.values()))), others)
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
         return _refuse_missing_base(catalog, query, without_base, now)
     if len(heads) > 1:
@@ -432,14 +436,15 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     return replace(point, note=_describe_surprise(point, heads[0]))
 
 
-def _find_rivals(catalog: Catalog, timelines: Timelines, heads: Sequence[Timeline]) -> list[SiteBackups]:
-    """Return the rival copies of the volumes, unless a head has its last point elsewhere."""
+def _find_rivals(
+    catalog: Catalog, timelines: Timelines, heads: Sequence[Timeline]
+) -> dict[Timeline, list[SiteBackups]]:
+    """Return the heads whose last point is from a copy of the volumes that has rivals, each with all those copies."""
     copies = VolumeCopies.of(catalog, timelines.known)
     if not copies.undecided:
-        return []
-    points = [_last_point(catalog, timelines.ancestry(head)) for head in heads]
-    rivals = [copies.rivals_with(point.base) if point else [] for point in points]
-    return rivals[0] if rivals and all(item == rivals[0] for item in rivals) else []
+        return {}
+    points = {head: _last_point(catalog, timelines.ancestry(head)) for head in heads}
+    return {head: rivals for head, point in points.items() if point and (rivals := copies.rivals_with(point.base))}
 
 
 def _last_candidate_in(site: SiteBackups) -> Candidate:
@@ -449,7 +454,10 @@ def _last_candidate_in(site: SiteBackups) -> Candidate:
     return replace(Candidate.of(point), site=_describe_site(site))
 
 
-def _refuse_rivals(catalog: Catalog, query: Query, rivals: Sequence[SiteBackups]) -> Failed:
+def _refuse_rivals(
+    catalog: Catalog, query: Query, rivals: Sequence[SiteBackups], others: Sequence[Candidate]
+) -> Failed:
+    """Offer each copy, and the last points of any other heads."""
     backups = [site.last_backup for site in rivals]
     replay_advice = (
         "The candidates lack the later recorded writes, which can be from any copy. To replay them onto a candidate, "
@@ -461,7 +469,7 @@ def _refuse_rivals(catalog: Catalog, query: Query, rivals: Sequence[SiteBackups]
         VOLUME_COPY_EXPLANATION,
         replay_advice if has_later_writes else "",
         "Choose one.",
-        _describe_within_limit([_last_candidate_in(site) for site in reversed(rivals)], query),
+        _describe_within_limit([*map(_last_candidate_in, reversed(rivals)), *others], query),
     )
 
 
@@ -637,7 +645,7 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             continue
         if ancestor.revision:  # If the volumes were rolled back, the last backup need not be the restored one.
             bases.sort(key=lambda base: base.revision)
-        elif any(base.revision > bases[-1].revision for base in bases):
+        elif any(_contents(base).is_ahead_of(_contents(bases[-1])) for base in bases):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
@@ -733,9 +741,12 @@ def _since_acceptance(
     """Omit the backups that the user's acceptance has superseded. One that was chosen by restoring it remains."""
     earlier = [base for base in series if parse_timestamp(base.started_at) < time]
     later = series[len(earlier) :]
-    is_restored = any(item.includes(base) and item.revision for item in ancestry for base in earlier[-1:])
+    # If the volumes were rolled back, the last backup need not be the restored one.
+    same_cluster = (base for base in earlier if base.cluster_id == earlier[-1].cluster_id)
+    nearest = sorted(same_cluster, key=lambda base: base.revision)[-1:]
+    is_restored = any(item.includes(base) and item.revision for item in ancestry for base in nearest)
     is_accepted_backup = bool(later) and parse_timestamp(later[0].started_at) == time
-    return [*earlier[-1:], *later] if is_restored and not is_accepted_backup else later
+    return [*nearest, *later] if is_restored and not is_accepted_backup else later
 
 
 def _contents(manifest: BackupManifest) -> Contents:

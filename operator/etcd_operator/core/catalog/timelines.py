@@ -202,7 +202,7 @@ class Timelines:
     def _is_ended_by(self, cluster: str, timeline: Timeline) -> bool:
         """Whether something that the EtcdCluster `cluster` did has ended the timeline."""
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
-        if is_own and timeline.cluster_id in former_cluster_ids(history) and not self._has_moved(cluster, timeline):
+        if is_own and timeline.cluster_id in former_cluster_ids(history) and not self._ended_in_copy(cluster, timeline):
             return True
         successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.cluster_id)]
         times = []
@@ -215,8 +215,8 @@ class Timelines:
             times += [fork.time for fork in successions if fork.time > timeline.last_time]
         return any(timeline.last_time <= time for time in times)
 
-    def _has_moved(self, cluster: str, timeline: Timeline) -> bool:
-        """Whether all forks since the timeline's start were in other sites, so that a copy has replaced it."""
+    def _ended_in_copy(self, cluster: str, timeline: Timeline) -> bool:
+        """Whether all forks since the timeline's start were in other sites, where only a copy can have replaced it."""
         start = self._fork_of(timeline)
         others = (fork for fork in _forks(self.histories[cluster]) if fork.child != timeline.cluster_id)
         later = [fork for fork in others if start is None or fork.time >= start.time]

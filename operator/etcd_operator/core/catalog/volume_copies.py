@@ -6,7 +6,7 @@ fork in another site: a copy is *superseded* once the user has kept another one,
 `MAX_DRILL_DURATION`. Until then, the copies are *rivals*.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
@@ -55,7 +55,9 @@ class SiteBackups:
         own_ids = {fork.child for fork in forks(known.history)}
         for choice in acceptances(self._history):
             # A drill can rehearse the restore of a chosen point, so that counts only in its own view.
-            if choice.cluster_id in own_ids or not came_with(choice, fork_of.get(choice.cluster_id)):
+            is_rehearsed = choice.cluster_id not in own_ids and came_with(choice, fork_of.get(choice.cluster_id))
+            is_inherited = choice.time < parse_timestamp(self.backups[0].started_at)
+            if not is_rehearsed and not is_inherited:
                 yield choice.time
         starts = {(backup.cluster_id, parse_timestamp(backup.started_at)) for backup in self.backups}
         yield from (choice.time for choice in acceptances(known.history) if (choice.cluster_id, choice.time) in starts)
@@ -81,7 +83,7 @@ class VolumeCopies:
 
     @classmethod
     def of(cls, catalog: Catalog, known: KnownCluster) -> Self:
-        groups = list(_group_by_site(catalog.bases))
+        groups = list(_group_by_site(catalog))
         pairs = [(site, other) for site in groups for other in groups if site.shares_volumes_with(other)]
         winners = {site: other for site, other in pairs if other.supersedes(site, known)}
         copies = sorted(
@@ -106,15 +108,16 @@ class VolumeCopies:
         return replace(catalog, backups=tuple(item for item in catalog.backups if item.name not in self.superseded))
 
 
-def _group_by_site(backups: Sequence[BackupManifest]) -> Iterator[SiteBackups]:
+def _group_by_site(catalog: Catalog) -> Iterator[SiteBackups]:
     """A site's IDs can change one at a time, so two backups are also in one group if a third one links them."""
     keys = {
         backup.name: frozenset((backup.cluster_key, item) for item in sites(backup.history).get(backup.cluster_id, ()))
-        for backup in backups
+        for backup in catalog.manifests
     }
     groups: list[frozenset[tuple[str, str]]] = []
     for own in filter(None, set(keys.values())):
         linked = own.union(*(group for group in groups if group & own))
         groups = [*(group for group in groups if not group & own), linked]
     for group in groups:
-        yield SiteBackups(tuple(backup for backup in backups if keys[backup.name] & group))
+        if backups := tuple(backup for backup in catalog.bases if keys[backup.name] & group):
+            yield SiteBackups(backups)

@@ -182,6 +182,21 @@ def test_superseded_copy_does_not_disturb_a_later_failover() -> None:
     assert chosen(stored, known("c1", history)) == name_at(210)
 
 
+def test_drill_from_the_store_does_not_hide_the_original_behind_a_copy() -> None:
+    drill = backup_in(NORTH, 40, 9000, "d1", forked("a1", 100, "d1", 30))
+    assert offered(catalog(*PRODUCTION, drill, COPY)) == [name_at(90), name_at(60), name_at(40)]
+
+
+def test_acceptance_that_a_copy_has_inherited_does_not_choose_it() -> None:
+    copy = backup_in(WEST, 90, 250, history=accepted("a1", 70))
+    assert offered(catalog(*PRODUCTION, copy)) == [name_at(90), name_at(60)]
+
+
+def test_damaged_backup_still_links_the_ids_of_a_site() -> None:
+    link = backup_in("reinstalled.ns1", 90, 300, problem="Its data is missing.")
+    assert chosen(catalog(*PRODUCTION, link, backup_in("reinstalled.ns2", 120, 400))) == name_at(120)
+
+
 REPLACED = forked("a1", 100, "d1", 80, replaced="a1")
 
 
@@ -222,6 +237,18 @@ def test_backup_with_a_higher_revision_than_a_later_one_is_held(later: tuple[Sto
 def test_backups_that_ran_at_the_same_time_may_have_any_order() -> None:
     slow = backup_in(EAST, 60, 200, completed_at=timestamp(at(62)))
     assert chosen(catalog(slow, backup_in(EAST, 61, 199))) == name_at(61)
+
+
+def test_manual_backup_that_overlaps_a_scheduled_one_is_not_the_base() -> None:
+    slow = backup_in(EAST, 60, 200, completed_at=timestamp(at(62)))
+    stored = catalog(slow, backup_in(EAST, 61, 199, name="manual"), segments("a1", 101, 300, 0, 90))
+    assert chosen(stored) == name_at(60)
+
+
+def test_rejected_side_of_a_rollback_is_not_held_against_the_restored_one() -> None:
+    history = forked("a1", 200, "c1", 100, replaced="a1") + accepted("c1", 99)
+    later = (backup_in(EAST, 90, 150, keys=300), backup_in(EAST, 120, 9000, "c1", history))
+    assert chosen(catalog(*PRODUCTION, *later)) == name_at(120)
 
 
 def test_accepted_backup_of_rolled_back_volumes_is_the_latest() -> None:

@@ -269,7 +269,8 @@ class Observation:
         for fork in forks(self.known_cluster.history):
             if fork.revision and accepted_at <= fork.time and {item.cluster_id for item in chosen} == {fork.child}:
                 parents = (item for item in reversed(series) if item.cluster_id == fork.parent)
-                return next((item for item in parents if (item.revision or 0) <= fork.revision), None)
+                restorable = (item for item in parents if (item.revision or 0) <= fork.revision)
+                return max(restorable, key=lambda item: item.revision or 0, default=None)
         return None
 
     @property
