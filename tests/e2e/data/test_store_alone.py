@@ -112,6 +112,9 @@ def test_copy_of_the_volumes_is_told_from_a_reinstalled_operator(etcd: Etcd, s3:
 
     back_up("original")
     replace_site_ids(etcd, OPERATOR, etcd.namespace)
+    etcd.cluster.delete("etcdbackups", etcd.namespace, "original")
+    apply_backup(etcd, "original", source["store"])
+    assert "The store already has backup original" in wait_backup_state(etcd, "original", "Failed")["message"]
     back_up("copy")
     message = restore_latest("other-site", "Failed")["message"]
     assert re.search(r"copies of the same volumes.* from.name copy .* from.name original ", message), message

@@ -402,6 +402,18 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
 
+async def test_recorder_reports_the_revision_of_a_rolled_back_volume(lab: Lab) -> None:
+    async with lab.recording() as recorder:
+        await record_abandoned_history(lab)
+        assert recorder.report().rolled_back_to is None
+        await lab.roll_back_volume()
+
+        async def has_noticed() -> bool:
+            return recorder.report().rolled_back_to == 2
+
+        await until(has_noticed)
+
+
 async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     async def is_unreachable(_: object) -> tuple[int, int]:
         raise EtcdError(ErrorKind.UNAVAILABLE, "no route")

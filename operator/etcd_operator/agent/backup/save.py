@@ -28,7 +28,8 @@ from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import encode_missing, present_backups
-from etcd_operator.core.backup.restore_history import former_cluster_ids
+from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.etcd.errors import EtcdError
@@ -83,13 +84,16 @@ class Task:
         """Return whether this EtcdBackup, or an earlier EtcdBackup of the same name, wrote the stored backup.
 
         Names alone prove nothing, because Kubernetes clusters can share a store. The etcd cluster ID alone proves
-        nothing either, because a copy of the volumes in another namespace has the same ID.
+        nothing either, because a copy of the volumes in another namespace or Kubernetes cluster has the same ID.
         """
         if manifest.backup == self.backup_uid:
             return True
         if self.lookup_only or self.must_be_new:
             return False
         if (manifest.namespace, manifest.cluster) != (self.namespace, self.cluster):
+            return False
+        own_site, stored_site = site_ids(self.history), site_ids(manifest.history)
+        if own_site and stored_site and own_site.isdisjoint(stored_site):
             return False
         return manifest.cluster_id in (self.cluster_id, *former_cluster_ids(self.history))
 
@@ -280,10 +284,13 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
 def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
     """Return the manifest of an earlier run. Raises `AgentError` if this task cannot use that backup."""
     if not task.owns(existing):
+        advice = "Choose another name. To restore the existing backup, set from.store and from.name in an EtcdRestore."
+        if parse_schedule_name(task.name):
+            advice = "If a drill or another cluster has a schedule with this name, give that its own prefix or path."
         raise AgentError(
             ErrorCode.BACKUP_EXISTS,
-            f"The store already has backup {task.name}, taken from {existing.cluster} at {existing.completed_at}."
-            " Choose another name. To restore the existing backup, set from.store and from.name in an EtcdRestore.",
+            f"The store already has backup {task.name}, taken from {existing.cluster} at {existing.completed_at}. "
+            + advice,
             retryable=False,
         )
     if set(existing.recipients) != set(task.recipients):

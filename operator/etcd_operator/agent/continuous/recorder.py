@@ -30,11 +30,13 @@ from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
+from etcd_operator.core.backup.restore_history import site_ids, sites
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.catalog.volume_copies import recording_sites
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
-from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, timeline_of
+from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, cluster_id_of, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
@@ -107,8 +109,10 @@ class Recorder:
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
-        #: The next revisions must not follow the stored ones, because they have another history.
-        self._has_diverged = False
+        #: While this is set, the next revisions must not follow the stored ones, because they have another history.
+        self._rolled_back_to: int | None = None
+        #: The etcd cluster IDs that another Kubernetes cluster records in this store.
+        self._foreign_ids: set[str] = set()
         self._etcd_problem = ""
         self._store_problem = ""
         self._upload_started_ms = 0
@@ -125,6 +129,7 @@ class Recorder:
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
             problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
+            rolled_back_to=self._rolled_back_to,
         )
 
     def _describe_slow_upload(self) -> str:
@@ -186,21 +191,24 @@ class Recorder:
     def _cutter_for(self, timeline: str, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter that continues the timeline, for which etcd has these revisions. Raises `EtcdError`."""
         assert self._recording is not None
+        if cluster_id_of(timeline) in self._foreign_ids:
+            cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
+            raise EtcdError(ErrorKind.OTHER, f"{cause}. To record, change the store's prefix or path")
         if self._cutter is None or self._cutter.timeline != timeline:
-            self._has_diverged = False
+            self._rolled_back_to = None
             recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
             # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
             # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
             self._start_after(timeline, recording.last_revision(timeline) or start_revision)
         assert self._cutter is not None
-        recorded = self._cutter.last_revision
-        if revision < recorded or (self._has_diverged and revision == recorded):
-            self._has_diverged = True
+        recorded, has_diverged = self._cutter.last_revision, self._rolled_back_to is not None
+        if revision < recorded or (has_diverged and revision == recorded):
+            self._rolled_back_to = revision
             cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record again, change the store's prefix or path")
-        if self._has_diverged or revision - recorded > MAX_BACKLOG_REVISIONS:
-            self._has_diverged = False
+        if has_diverged or revision - recorded > MAX_BACKLOG_REVISIONS:
+            self._rolled_back_to = None
             self._skip_to(revision)
         return self._cutter
 
@@ -359,7 +367,11 @@ class Recorder:
             return
         self._recording = recording.with_spans(self._recent_spans)
         task = self._task
-        markers = {HistoryMarker(namespace=task.namespace, cluster=task.cluster, entry=entry) for entry in task.history}
+        own_site, stored_sites = site_ids(task.history), recording_sites(recording, self._cluster.key)
+        self._foreign_ids = {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}
+        # A marker for a foreign cluster ID would make it this site's own at the next listing.
+        entries = (entry for entry in task.history if self._foreign_ids.isdisjoint(sites([entry])))
+        markers = {HistoryMarker(namespace=task.namespace, cluster=task.cluster, entry=entry) for entry in entries}
         self._unstored_history = sorted(markers.difference(recording.history))
         if self._unstored_history:
             self._has_pending.set()

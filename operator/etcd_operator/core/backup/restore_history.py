@@ -209,6 +209,11 @@ def sites(history: Iterable[str]) -> dict[str, set[str]]:
     return by_cluster
 
 
+def site_ids(history: Iterable[str]) -> set[str]:
+    """Return the IDs of the site that has written this history."""
+    return set().union(*sites(history).values())
+
+
 def acceptances(history: Iterable[str]) -> list[Acceptance]:
     """Return the acceptances in a history, in no particular order."""
     return [

@@ -12,12 +12,12 @@ from typing import Any, NamedTuple, Self
 
 from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
-from etcd_operator.core.catalog.volume_copies import SiteBackups, VolumeCopies
+from etcd_operator.core.catalog.volume_copies import SiteBackups, VolumeCopies, recording_sites
 from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import from_milliseconds
@@ -184,7 +184,7 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
     ancestry = timelines.ancestry(heads[0]) if len(heads) == 1 else []
     if ancestry and (rivals := _find_rivals(catalog, timelines, heads)):
         *earlier, _ = sorted(rivals[heads[0]], key=lambda site: site.backups[-1].started_at)
-        return [replace(_last_candidate_in(site), may_be_drill=True) for site in earlier]
+        return [replace(_last_candidate_in(catalog, site), may_be_drill=True) for site in earlier]
     if ancestry and (hidden := timelines.hidden_by(heads[0])):
         return [last_candidate(catalog, timelines, hidden)]
     point = _last_point(catalog, ancestry)
@@ -400,7 +400,9 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     heads = timelines.heads()
     if rivals := _find_rivals(catalog, timelines, heads):
         others = [last_candidate(catalog, timelines, head) for head in heads if head not in rivals]
-        return _refuse_rivals(catalog, query, list(dict.fromkeys(chain(*rivals.values()))), others)
+        copies = [_last_candidate_in(catalog, site) for site in dict.fromkeys(chain(*rivals.values()))]
+        offers = _describe_within_limit([*reversed(copies), *others], query)
+        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, VOLUME_COPY_EXPLANATION, "Choose one.", offers)
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
         return _refuse_missing_base(catalog, query, without_base, now)
     if len(heads) > 1:
@@ -447,30 +449,15 @@ def _find_rivals(
     return {head: rivals for head, point in points.items() if point and (rivals := copies.rivals_with(point.base))}
 
 
-def _last_candidate_in(site: SiteBackups) -> Candidate:
-    """Return the last backup alone. A segment names no site, so a replay could continue with another copy's writes."""
+def _last_candidate_in(catalog: Catalog, site: SiteBackups) -> Candidate:
+    """Return the site's last backup, with the later segments if they are from that site."""
     backup = site.last_backup
-    point = Point(base=backup, revision=backup.revision, time=parse_timestamp(backup.started_at))
+    recorders = recording_sites(catalog.recording, backup.cluster_key).get(backup.cluster_id, set())
+    if recorders & site_ids(backup.history):
+        point = _point_at(catalog, backup, catalog.reach(backup))
+    else:
+        point = Point(base=backup, revision=backup.revision, time=parse_timestamp(backup.started_at))
     return replace(Candidate.of(point), site=_describe_site(site))
-
-
-def _refuse_rivals(
-    catalog: Catalog, query: Query, rivals: Sequence[SiteBackups], others: Sequence[Candidate]
-) -> Failed:
-    """Offer each copy, and the last points of any other heads."""
-    backups = [site.last_backup for site in rivals]
-    replay_advice = (
-        "The candidates lack the later recorded writes, which can be from any copy. To replay them onto a candidate, "
-        "give a time instead of its revision."
-    )
-    has_later_writes = any(catalog.reach(backup) > backup.revision for backup in backups)
-    return _refuse(
-        ErrorCode.BACKUP_AMBIGUOUS,
-        VOLUME_COPY_EXPLANATION,
-        replay_advice if has_later_writes else "",
-        "Choose one.",
-        _describe_within_limit([*map(_last_candidate_in, reversed(rivals)), *others], query),
-    )
 
 
 def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) -> Failed:

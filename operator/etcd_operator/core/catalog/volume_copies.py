@@ -1,9 +1,11 @@
 """Finds the sites (Kubernetes clusters) that have run copies of the same volumes, for example after a Velero restore.
 
-Such copies have one etcd cluster ID, so they share a timeline, and no fork tells their data apart. Only their backups
-name a site. A store cannot tell a drill from a move, or the copy from the original. The rules are therefore those for a
-fork in another site: a copy is *superseded* once the user has kept another one, or another one has outlasted it by
-`MAX_DRILL_DURATION`. Until then, the copies are *rivals*.
+Such copies have one etcd cluster ID, so they share a timeline, and no fork tells their data apart. A segment names no
+site, so only the site that has begun to record a timeline continues it. A backup does name its site.
+
+A store cannot tell a drill from a move. The rules are therefore those for a fork in another site: a copy is
+*superseded* once the user has kept another one, or another one has outlasted it by `MAX_DRILL_DURATION`. Until then,
+the copies are *rivals*.
 """
 
 from collections.abc import Iterator
@@ -16,6 +18,7 @@ from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import acceptances, forks, former_cluster_ids, sites
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.timelines import MAX_DRILL_DURATION, KnownCluster, came_with
+from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
 
@@ -106,6 +109,11 @@ class VolumeCopies:
 
     def without_superseded(self, catalog: Catalog) -> Catalog:
         return replace(catalog, backups=tuple(item for item in catalog.backups if item.name not in self.superseded))
+
+
+def recording_sites(recording: Recording, cluster: str) -> dict[str, set[str]]:
+    """Return the IDs of the site that records each etcd cluster ID of the EtcdCluster "NAMESPACE/NAME"."""
+    return sites(marker.entry for marker in recording.history if marker.cluster_key == cluster)
 
 
 def _group_by_site(catalog: Catalog) -> Iterator[SiteBackups]:

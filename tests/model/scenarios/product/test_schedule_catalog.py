@@ -364,9 +364,8 @@ def move_volumes(world: Simulation) -> None:
     world.operator.restart()
 
 
-@BOTH_KINDS
-def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation, fields: dict[str, Any]) -> None:
-    start(world, keep_last=1, **fields)
+def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation) -> None:
+    start(world, keep_last=1)
     original = last_backup(world).name
     move_volumes(world)
     run_schedule(world, 3)
@@ -380,3 +379,15 @@ def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulat
     run_schedule(world, 2)
     assert not is_paused(world)
     assert original not in world.bucket.backups
+
+
+def test_copy_of_the_volumes_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
+    start(world, **RECORDING)
+    move_volumes(world)
+    world.run(10, seconds=3)
+    recorded = world.bucket.segment_names()
+    world.user.fill("a", 10)
+    world.run(40, seconds=5)
+    assert world.bucket.segment_names() == recorded
+    assert reason(world, *SCHEDULE) == "NotRecording"
+    assert "another Kubernetes cluster" in message(world)

@@ -6,7 +6,7 @@ A revision is one entry of the simulated log, and the events of a change are tha
 import asyncio
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import redirect_stdout, suppress
+from contextlib import redirect_stdout
 from typing import Any
 
 from pydantic import TypeAdapter
@@ -49,12 +49,14 @@ class SteppedRecorder(Recorder):
             await self._list_store()
         if self._recording is None:
             return
+        self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
         if data is not None:
-            with suppress(EtcdError):
+            try:
                 self._receive(data, oldest_revision)
+            except EtcdError as error:
+                self._etcd_problem = f"Cannot watch etcd: {error}."
         elif self._cutter:
             self._cutter.flush(self._now_ms())
-        self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
         self.was_connected = data is not None
         try:
             await self._upload_pending()

@@ -186,8 +186,12 @@ def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
     assert find_extra_base(observed)
 
 
-def test_recorder_of_imported_objects_gets_a_base_that_names_its_site() -> None:
-    assert find_extra_base(with_backup(recorded(1), 0, recreated=True))
+@pytest.mark.parametrize(("revision", "is_due"), [(99, True), (100, False), (None, False)])
+def test_rollback_behind_the_last_backup_gets_a_base_at_once(revision: int | None, is_due: bool) -> None:
+    observed = recording_until(200, make_backup(revision=100))
+    assert observed.recorder.report
+    report = replace(observed.recorder.report, idle=None, rolled_back_to=revision)
+    assert bool(find_extra_base(with_recorder(observed, report=report))) == is_due
 
 
 def test_extra_bases_follow_a_change_of_keys_one_at_a_time() -> None:

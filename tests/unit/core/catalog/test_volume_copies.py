@@ -91,9 +91,10 @@ def test_copy_that_is_rebuilt_from_its_own_backup_does_not_end_the_original() ->
     assert offered(catalog(*PRODUCTION, COPY, rebuilt)) == [name_at(120), name_at(60)]
 
 
-def test_refusal_says_that_the_candidates_lack_recorded_writes() -> None:
-    assert "recorded" not in refusal(catalog(*PRODUCTION, COPY))
-    assert "recorded" in refusal(catalog(*PRODUCTION, COPY, segments("a1", 101, 260, 0, 95)))
+def test_only_the_site_that_has_recorded_is_offered_with_the_later_writes() -> None:
+    stored = catalog(*PRODUCTION, COPY, segments("a1", 101, 260, 0, 95), *markers(with_site((), EAST, "a1")))
+    offers = re.findall(r"from\.name (\S+) and from\.revision (\d+)", refusal(stored))
+    assert offers == [(name_at(90), "150"), (name_at(60), "260")]
 
 
 def test_acceptance_ends_the_earlier_backups_of_the_other_site() -> None:

@@ -73,7 +73,8 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return ()
     if observed.cluster_spec is None or _find_obstacle(observed):
         return ()
-    history = with_site(cluster_id_entries(observed.cluster.restore_history or ()), recorder.site)
+    entries = cluster_id_entries(observed.cluster.restore_history or ())
+    history = with_site(entries, recorder.site, observed.known_cluster.cluster_id)
     deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image, history)
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
@@ -153,12 +154,21 @@ def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
 
 
 def _needs_base(observed: Observation) -> bool:
-    if _has_unstored_restore(observed):
+    if _has_unstored_restore(observed) or _is_behind_last_backup(observed):
         return True
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
     can_run = not observed.is_suspended and observed.cluster_spec is not None
     return can_run and any(backup.is_missing or backup.is_damaged for backup in observed.backups[-1:])
+
+
+def _is_behind_last_backup(observed: Observation) -> bool:
+    """Whether the volumes were rolled back. Only a backup with a lower revision makes the earlier ones held."""
+    report = observed.recorder.report
+    if report is None or report.rolled_back_to is None:
+        return False
+    own = [backup for backup in observed.good_backups if backup.cluster_id == observed.cluster.cluster_id]
+    return bool(own) and report.rolled_back_to < own[-1].revision
 
 
 def _has_unstored_restore(observed: Observation) -> bool:
@@ -215,9 +225,6 @@ def _extra_base_interval(observed: Observation) -> timedelta:
 
 def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> bool:
     """Whether a short replay from this backup reaches the present, and needs only the present keys."""
-    # The volumes may have been imported too. Only a new backup shows the store that a copy adds to its segments.
-    if backup.recreated:
-        return False
     # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
     is_recent = span.last_revision < min(MAX_REVISION_GROWTH * backup.revision, backup.revision + MAX_REPLAY_REVISIONS)
     has_present_keys = set(backup.recipients) == set(observed.schedule.spec.recipients)
