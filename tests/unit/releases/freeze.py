@@ -168,7 +168,7 @@ async def _fill_store(folder: Path) -> None:
         encoder.add(RECORD)
         segment, content = encoder.finish(SPAN)
         await store.put(stored_name(SCHEDULE, segment.name), content)
-    for entry in with_site([FORK.entry], "b2") | with_site((), "a1", FORK.parent):
+    for entry in with_site([FORK.entry], "b2.c3") | with_site((), "a1", FORK.parent):
         await store.put(stored_name(SCHEDULE, HistoryMarker(namespace="ns", cluster="a", entry=entry).name), b"")
     await store.create(ANNOUNCEMENT.name, b"")
     (folder.parent / "test-identity.txt").write_text(f"{identity}\n")

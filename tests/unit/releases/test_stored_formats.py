@@ -202,7 +202,7 @@ async def test_announcement_is_found(release: Path) -> None:
 async def test_fork_and_its_sites_are_found(release: Path) -> None:
     markers = (await read_catalog(Folder(release / "store"))).recording.history
     entries = [marker.entry for marker in markers]
-    assert (forks(entries), sites(entries)) == ([freeze.FORK], {"d0": {"a1"}, "e1": {"b2"}})
+    assert (forks(entries), sites(entries)) == ([freeze.FORK], {"d0": {"a1"}, "e1": {"b2", "c3"}})
 
 
 async def test_segments_are_found_and_decoded(release: Path) -> None:

@@ -206,8 +206,8 @@ def test_restore_in_a_copy_that_has_no_backup_does_not_end_the_original() -> Non
 
 
 def test_accepted_original_is_the_latest_although_its_copy_was_restored() -> None:
-    copy = (backup_in(WEST, 90, 9000, "d1", REPLACED), *markers(with_site(REPLACED, WEST)))
-    assert chosen(catalog(*PRODUCTION, *copy, KEPT)) == name_at(130)
+    copy = backup_in(WEST, 90, 9000, "d1", REPLACED)
+    assert chosen(catalog(*PRODUCTION, copy, *markers(with_site(REPLACED, WEST)), KEPT)) == name_at(130)
 
 
 @pytest.mark.parametrize("cluster", [known(), known("a1")], ids=["rebuild", "in-place"])
