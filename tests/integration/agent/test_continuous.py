@@ -402,14 +402,14 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
 
-async def test_recorder_reports_the_revision_of_a_rolled_back_volume(lab: Lab) -> None:
+async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
     async with lab.recording() as recorder:
         await record_abandoned_history(lab)
-        assert recorder.report().rolled_back_to is None
+        assert recorder.report().rollback_age_seconds is None
         await lab.roll_back_volume()
 
         async def has_noticed() -> bool:
-            return recorder.report().rolled_back_to == 2
+            return recorder.report().rollback_age_seconds is not None
 
         await until(has_noticed)
 

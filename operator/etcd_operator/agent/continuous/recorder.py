@@ -109,8 +109,8 @@ class Recorder:
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
-        #: While this is set, the next revisions must not follow the stored ones, because they have another history.
-        self._rolled_back_to: int | None = None
+        #: When etcd was found behind the recording, or 0. Its next revisions must not follow the stored ones.
+        self._diverged_ms = 0
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
         self._foreign_ids: set[str] = set()
         self._etcd_problem = ""
@@ -129,7 +129,7 @@ class Recorder:
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
             problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
-            rolled_back_to=self._rolled_back_to,
+            rollback_age_seconds=(self._now_ms() - self._diverged_ms) / 1000 if self._diverged_ms else None,
         )
 
     def _describe_slow_upload(self) -> str:
@@ -195,20 +195,20 @@ class Recorder:
             cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record, change the store's prefix or path")
         if self._cutter is None or self._cutter.timeline != timeline:
-            self._rolled_back_to = None
+            self._diverged_ms = 0
             recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
             # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
             # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
             self._start_after(timeline, recording.last_revision(timeline) or start_revision)
         assert self._cutter is not None
-        recorded, has_diverged = self._cutter.last_revision, self._rolled_back_to is not None
-        if revision < recorded or (has_diverged and revision == recorded):
-            self._rolled_back_to = revision
+        recorded = self._cutter.last_revision
+        if revision < recorded or (self._diverged_ms and revision == recorded):
+            self._diverged_ms = self._diverged_ms or self._now_ms()
             cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record again, change the store's prefix or path")
-        if has_diverged or revision - recorded > MAX_BACKLOG_REVISIONS:
-            self._rolled_back_to = None
+        if self._diverged_ms or revision - recorded > MAX_BACKLOG_REVISIONS:
+            self._diverged_ms = 0
             self._skip_to(revision)
         return self._cutter
 

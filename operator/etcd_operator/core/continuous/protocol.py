@@ -59,7 +59,7 @@ class RecorderReport:
             until the recorder has caught up with that timeline.
         lag_seconds: The age of the oldest write that may be missing from the store.
         problem: The error that keeps the recorder from etcd or from the store, or "".
-        rolled_back_to: etcd's revision while that is below the recorded one, as after a rollback of its volumes.
+        rollback_age_seconds: For how long etcd has been behind the recording, as after a rollback of its volumes.
     """
 
     recording: Recording | None = None
@@ -67,7 +67,7 @@ class RecorderReport:
     idle: Span | None = None
     lag_seconds: float = 0.0
     problem: str = ""
-    rolled_back_to: int | None = None
+    rollback_age_seconds: float | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

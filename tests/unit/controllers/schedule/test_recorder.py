@@ -186,11 +186,11 @@ def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
     assert find_extra_base(observed)
 
 
-@pytest.mark.parametrize(("revision", "is_due"), [(99, True), (100, False), (None, False)])
-def test_rollback_behind_the_last_backup_gets_a_base_at_once(revision: int | None, is_due: bool) -> None:
-    observed = recording_until(200, make_backup(revision=100))
+@pytest.mark.parametrize(("age_seconds", "is_due"), [(5, True), (700, False), (None, False)])
+def test_rolled_back_volumes_get_one_base_at_once(age_seconds: float | None, is_due: bool) -> None:
+    observed = recording_until(200, *backup_series(1, last=NOW - timedelta(minutes=10)))
     assert observed.recorder.report
-    report = replace(observed.recorder.report, idle=None, rolled_back_to=revision)
+    report = replace(observed.recorder.report, idle=None, rollback_age_seconds=age_seconds)
     assert bool(find_extra_base(with_recorder(observed, report=report))) == is_due
 
 

@@ -154,7 +154,7 @@ def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
 
 
 def _needs_base(observed: Observation) -> bool:
-    if _has_unstored_restore(observed) or _is_behind_last_backup(observed):
+    if _has_unstored_restore(observed) or _has_unstored_rollback(observed):
         return True
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
@@ -162,13 +162,13 @@ def _needs_base(observed: Observation) -> bool:
     return can_run and any(backup.is_missing or backup.is_damaged for backup in observed.backups[-1:])
 
 
-def _is_behind_last_backup(observed: Observation) -> bool:
-    """Whether the volumes were rolled back. Only a backup with a lower revision makes the earlier ones held."""
-    report = observed.recorder.report
-    if report is None or report.rolled_back_to is None:
+def _has_unstored_rollback(observed: Observation) -> bool:
+    """Whether the volumes were rolled back since the last backup. Only a lower revision makes earlier backups held."""
+    age_seconds = observed.recorder.report.rollback_age_seconds if observed.recorder.report else None
+    if age_seconds is None:
         return False
-    own = [backup for backup in observed.good_backups if backup.cluster_id == observed.cluster.cluster_id]
-    return bool(own) and report.rolled_back_to < own[-1].revision
+    ages = (observed.at - backup.created_at for backup in observed.good_backups)
+    return all(age.total_seconds() > age_seconds + 1 for age in ages)  # A creation time is rounded down.
 
 
 def _has_unstored_restore(observed: Observation) -> bool:
