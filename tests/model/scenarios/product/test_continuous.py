@@ -63,6 +63,11 @@ def revision(world: Simulation) -> int:
     return max(process.data.revision for process in world.members("a"))
 
 
+def stored_segments(world: Simulation) -> set[str]:
+    """Return the names of the segments, without the markers, which never expire."""
+    return {name for name in world.bucket.segment_names() if Segment.parse(name.partition("/")[2])}
+
+
 def pass_a_moment(world: Simulation) -> tuple[Manifest, frozenset[str]]:
     """Return a target, and the keys at its time. More keys are written afterward."""
     world.run(3)
@@ -283,7 +288,7 @@ def test_retention_keeps_its_period_restorable_and_deletes_older_segments(
     world: Simulation, retention: Manifest, minutes: int
 ) -> None:
     record(world, retention=retention)
-    first_segments = set(world.bucket.segment_names())
+    first_segments = stored_segments(world)
     world.wait_for_scheduled_backups(6)
     world.settle()
     assert first_segments.isdisjoint(world.bucket.segment_names())
@@ -541,7 +546,7 @@ def test_accepted_backup_allows_the_latest_point_and_keeps_no_segments(world: Si
     world.user.accept_last_backup("a")
     world.wait_for_scheduled_backups(1)
     cluster_id = world.status("EtcdCluster", "a")["clusterID"]
-    early = {name for name in world.bucket.segment_names() if cluster_id in name}
+    early = {name for name in stored_segments(world) if cluster_id in name}
     world.wait_for_scheduled_backups(3)
     wait_until_recording(world)
     assert early.isdisjoint(world.bucket.segment_names())
@@ -592,7 +597,7 @@ def test_damaged_base_names_the_way_to_an_earlier_one(world: Simulation) -> None
 def test_locked_segments_do_not_keep_earlier_ones(world: Simulation) -> None:
     world.bucket.lock_period = timedelta(minutes=70)
     record(world, keep_last=1)
-    first_segments = set(world.bucket.segment_names())
+    first_segments = stored_segments(world)
     for _ in range(48):
         world.step(300)
         world.run(4)
