@@ -43,6 +43,7 @@ PREFIXES = {
     "networkpolicies": "/apis/networking.k8s.io/v1",
     "leases": "/apis/coordination.k8s.io/v1",
     "storageclasses": "/apis/storage.k8s.io/v1",
+    "customresourcedefinitions": "/apis/apiextensions.k8s.io/v1",
     "endpointslices": "/apis/discovery.k8s.io/v1",
 }
 
@@ -220,6 +221,14 @@ class Cluster:
         raise Timeout(
             f"Timed out after {limit} waiting for: {what or condition.__name__}. Last observed: {describe(last)}"
         )
+
+    def wait_until_established(self, crd: str) -> None:
+        """Wait until a new CRD is served. `kubectl wait` fails while its `status.conditions` is still null."""
+
+        def is_established(manifest: Manifest) -> bool:
+            return bool(manifest["status"].get("conditions")) and is_true(manifest, "Established")
+
+        self.wait_for_one(is_established, "customresourcedefinitions", None, crd)
 
     def wait_for_one(
         self,

@@ -137,7 +137,7 @@ def test_namespace_and_crd_return(etcd: Etcd, tenant: Tenant, s3: S3Server) -> N
     resources = "deployments,replicasets,services,secrets,serviceaccounts,configmaps,widgets"
     start_recording(etcd, s3)
     cluster.apply(SHOP)
-    cluster.kubectl("wait", f"crd/{CRD}", "--for=condition=Established")
+    cluster.wait_until_established(CRD)
     for namespace in ("shop", "default"):
         cluster.apply(
             {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}}, namespace=namespace

@@ -171,7 +171,7 @@ class OrdinaryLife:
         self._cluster.apply(
             _object("CustomResourceDefinition", self._crd, "apiextensions.k8s.io/v1", spec=spec | {"versions": served})
         )
-        self._kubectl("wait", "crd", self._crd, "--for=condition=Established")
+        self._cluster.wait_until_established(self._crd)
 
     def _settle(self) -> None:
         for namespace in (self.shop, self._neighbor):
