@@ -167,7 +167,9 @@ async def test_failed_readback_writes_no_manifest(sources: Sources) -> None:
     assert await store.get("daily.json") is None
 
 
-ORIGINAL = Task(name="daily", backup_uid="uid-one", namespace="home", cluster="a", cluster_id="e1")
+ORIGINAL = Task(
+    name="daily", backup_uid="uid-one", namespace="home", cluster="a", cluster_id="e1", history=["e1.east.ns1/site"]
+)
 
 
 async def store_with_backup(sources: Sources) -> Bucket:
@@ -182,6 +184,7 @@ async def store_with_backup(sources: Sources) -> Bucket:
     [
         replace(ORIGINAL, backup_uid="new"),
         replace(ORIGINAL, backup_uid="new", cluster_id="e2", history=["e1/replaced"]),
+        replace(ORIGINAL, backup_uid="new", history=["e1.reinstalled.ns1/site"]),
         replace(ORIGINAL, cluster_id="", lookup_only=True),
     ],
 )
@@ -194,7 +197,14 @@ async def test_recreated_backup_finds_and_verifies_its_stored_backup(sources: So
 
 
 @pytest.mark.parametrize(
-    "change", [{"namespace": "copy"}, {"cluster": "b"}, {"cluster_id": "e2"}, {"lookup_only": True}]
+    "change",
+    [
+        {"namespace": "copy"},
+        {"cluster": "b"},
+        {"cluster_id": "e2"},
+        {"history": ["e1.west.ns2/site"]},
+        {"lookup_only": True},
+    ],
 )
 async def test_backup_of_another_owner_is_not_claimed(sources: Sources, change: dict[str, Any]) -> None:
     store = await store_with_backup(sources)
