@@ -6994,7 +6994,8 @@ spec:
                   ID: the members switched to the data of this request. ID/rollback: the request was rolled back.
                   ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the
                   cluster had this etcd cluster ID before. ID.REVISION/source: a backup of that cluster was restored.
-                  The list is also stored on the members'' PersistentVolumeClaims.'
+                  ID.REVISION.TIME/lost: etcd was found behind that backup''s revision. The list is also stored
+                  on the members'' PersistentVolumeClaims.'
                 items:
                   maxLength: 512
                   type: string

@@ -3,8 +3,9 @@
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, stored_files, wait_backup_state
+from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, store_of, stored_files, wait_backup_state
 from e2e.framework.cluster import Etcd, Manifest
+from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
@@ -72,3 +73,39 @@ def test_new_schedule_tests_its_store_at_once(etcd: Etcd, s3: S3Server) -> None:
     )
     assert not [name for name in stored_files(s3) if "store-check" in name]
     assert etcd.cluster.list("etcdbackups", etcd.namespace) == []
+
+
+def test_rollback_of_the_volume_pauses_retention_although_etcd_has_caught_up(
+    etcd: Etcd, local: LocalCluster, s3: S3Server
+) -> None:
+    def run(script: str) -> None:
+        node, container = etcd.container("a-0")
+        signal = f'signal() {{ ctr -n k8s.io tasks kill -s "$1" {container}; }}'
+        result = local.exec(node, ["sh", "-ec", f"{signal}; cd {etcd.volume_folder('a-0')}; {script}"])
+        assert result.returncode == 0, result
+
+    etcd.create(members=1)
+    apply_s3_secrets(etcd, s3)
+    etcd.put("kept", "yes")
+    run("signal SIGSTOP; cp -a . ../copy; signal SIGCONT")
+    etcd.put("lost", "yes")
+    apply_backup(etcd, OLD, store_of(etcd, s3))
+    etcd.cluster.kubectl("-n", etcd.namespace, "label", "etcdbak", OLD, f"externaletcd.io/schedule={etcd.name}")
+    wait_backup_state(etcd, OLD, "Completed")
+
+    run("signal SIGSTOP; rm -rf ./*; cp -a ../copy/. .; signal SIGKILL")
+    etcd.wait_event("RevisionDecreased", "behind revision 3,", timeout=90)
+    etcd.wait_reconciled()
+    for key in ("new", "newer"):
+        etcd.put(key, "yes")
+    etcd.cluster.apply(schedule(etcd, store_of(etcd, s3), retention={"keepLast": 1}, schedule="@yearly"))
+    status = etcd.cluster.wait_for_one(
+        lambda observed: bool(observed.get("status", {}).get("heldBackups")),
+        "etcdbackupschedules",
+        etcd.namespace,
+        etcd.name,
+        what="a held backup",
+        timeout=90,
+    )["status"]
+    assert [backup["name"] for backup in status["heldBackups"]] == [OLD]
+    assert f"--from {OLD} --at 3" in status["message"]

@@ -26,6 +26,7 @@ from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
@@ -402,9 +403,15 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
 
+async def stored_lost_revisions(lab: Lab) -> list[int]:
+    recording = await read_recording(lab.store, SCHEDULE)
+    return [lost.revision for lost in lost_revisions(marker.entry for marker in recording.history)]
+
+
 async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
     async with lab.recording() as recorder:
         await record_abandoned_history(lab)
+        recorded = await lab.wait_until_stored()
         assert recorder.report().rollback_age_seconds is None
         await lab.roll_back_volume()
 
@@ -412,6 +419,7 @@ async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
             return recorder.report().rollback_age_seconds is not None
 
         await until(has_noticed)
+    assert await stored_lost_revisions(lab) == [recorded]
 
 
 async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -429,6 +437,7 @@ async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatc
         await lab.wait_until_stored()
     recording = await read_recording(lab.store, SCHEDULE)
     assert recording.reach(recording.spans[0].timeline, 1) == recorded
+    assert await stored_lost_revisions(lab) == [recorded]
 
 
 def nested(operation: rpc.RequestOp) -> rpc.RequestOp:

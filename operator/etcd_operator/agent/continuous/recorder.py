@@ -30,13 +30,21 @@ from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
-from etcd_operator.core.backup.restore_history import site_ids, sites
+from etcd_operator.core.backup.restore_history import LostRevision, site_ids, sites
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.catalog.volume_copies import recording_sites
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
-from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, cluster_id_of, timeline_of
+from etcd_operator.core.continuous.segments import (
+    HistoryMarker,
+    Recording,
+    Segment,
+    Span,
+    cluster_id_of,
+    from_milliseconds,
+    timeline_of,
+)
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
@@ -111,6 +119,8 @@ class Recorder:
         self._lease_ttls: dict[int, int] = {}
         #: When etcd was found behind the recording, or 0. Its next revisions must not follow the stored ones.
         self._diverged_ms = 0
+        #: The history entries of the recorded revisions that etcd has lost.
+        self._lost_entries: set[str] = set()
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
         self._foreign_ids: set[str] = set()
         self._etcd_problem = ""
@@ -123,13 +133,14 @@ class Recorder:
             idle = self._pending[0].preceding_idle
         complete_ms = idle.until_ms if idle else 0
         age_seconds = (self._now_ms() - self._listed_ms + self._setback_ms()) / 1000
+        rollback_age_seconds = (self._now_ms() - self._diverged_ms + self._setback_ms()) / 1000
         return RecorderReport(
             recording=_newest(self._recording) if self._recording is not None else None,
             listing=replace(self._listing, age_seconds=age_seconds) if self._listing else None,
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
             problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
-            rollback_age_seconds=(self._now_ms() - self._diverged_ms) / 1000 if self._diverged_ms else None,
+            rollback_age_seconds=rollback_age_seconds if self._diverged_ms else None,
         )
 
     def _describe_slow_upload(self) -> str:
@@ -204,13 +215,29 @@ class Recorder:
         assert self._cutter is not None
         recorded = self._cutter.last_revision
         if revision < recorded or (self._diverged_ms and revision == recorded):
-            self._diverged_ms = self._diverged_ms or self._now_ms()
+            if not self._diverged_ms:
+                self._diverged_ms = self._now_ms()
+                self._mark_as_lost(self._cutter)
             cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record again, change the store's prefix or path")
         if self._diverged_ms or revision - recorded > MAX_BACKLOG_REVISIONS:
             self._diverged_ms = 0
             self._skip_to(revision)
         return self._cutter
+
+    def _mark_as_lost(self, cutter: Cutter) -> None:
+        """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
+        assert self._recording is not None
+        recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
+        until_ms = max(span.until_ms for span in (cutter.idle_span, *recording.of_timeline(cutter.timeline)))
+        time = from_milliseconds(until_ms or self._now_ms())
+        lost = LostRevision(cluster_id=cluster_id_of(cutter.timeline), revision=cutter.last_revision, time=time)
+        self._lost_entries.add(lost.entry)
+        self._unstored_history.append(self._marker_of(lost.entry))
+        self._has_pending.set()
+
+    def _marker_of(self, entry: str) -> HistoryMarker:
+        return HistoryMarker(namespace=self._task.namespace, cluster=self._task.cluster, entry=entry)
 
     def _skip_to(self, revision: int) -> None:
         assert self._cutter is not None
@@ -237,6 +264,8 @@ class Recorder:
             async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
                 async for change in changes:
                     if not cutter.is_next(change):
+                        if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
+                            self._mark_as_lost(cutter)
                         cause = f"revision {change.revision} does not continue the recorded history"
                         raise EtcdError(ErrorKind.COMPACTED, cause)
                     lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
@@ -371,7 +400,7 @@ class Recorder:
         self._foreign_ids = {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}
         # A marker for a foreign cluster ID would make it this site's own at the next listing.
         entries = (entry for entry in task.history if self._foreign_ids.isdisjoint(sites([entry])))
-        markers = {HistoryMarker(namespace=task.namespace, cluster=task.cluster, entry=entry) for entry in entries}
+        markers = set(map(self._marker_of, (*entries, *self._lost_entries)))
         self._unstored_history = sorted(markers.difference(recording.history))
         if self._unstored_history:
             self._has_pending.set()

@@ -6,7 +6,14 @@ from etcd_operator.api.limits import TOO_LARGE
 from etcd_operator.api.migration import MIGRATION_LABEL
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.lists import is_left_out
-from etcd_operator.clients.kube.resources import APISERVERBINDINGS, ETCDCLUSTERS, SECRETS, STATEFULSETS, Resource
+from etcd_operator.clients.kube.resources import (
+    APISERVERBINDINGS,
+    ETCDBACKUPS,
+    ETCDCLUSTERS,
+    SECRETS,
+    STATEFULSETS,
+    Resource,
+)
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.kube.names import (
     CLIENT_CLUSTER,
@@ -45,6 +52,8 @@ def index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
     ]
     if resource == APISERVERBINDINGS:
         terms += _binding_terms(raw)
+    if resource == ETCDBACKUPS:
+        terms += _backup_terms(KubeObject(raw))
     uid = (raw["metadata"].get("annotations") or {}).get(CLIENT_UID)
     if resource == SECRETS and uid:
         terms.append(copy_term((labels.get(CLIENT_NAMESPACE, ""), labels.get(CLIENT_CLUSTER, "")), uid))
@@ -65,7 +74,7 @@ def copy_term(cluster: tuple[str, str], uid: str) -> str:
 
 
 def cluster_term(cluster: tuple[str, str]) -> str:
-    """Return the term for the bindings that reference the EtcdCluster with this namespace and name."""
+    """Return the term for the bindings and the stored backups of the EtcdCluster with this namespace and name."""
     return f"cluster:{'/'.join(cluster)}"
 
 
@@ -85,6 +94,11 @@ def _binding_terms(binding: Manifest) -> list[str]:
     if TOO_LARGE in binding:
         return [OVERSIZED_TERM]
     return [*map(cluster_term, clusters_of_binding(binding)), *target_terms(binding)]
+
+
+def _backup_terms(backup: KubeObject) -> list[str]:
+    cluster = backup.spec.get("clusterRef", {}).get("name")
+    return [cluster_term((backup.namespace, cluster))] if cluster and backup.status.get("revision") else []
 
 
 def _is_unhealthy(resource: Resource, item: KubeObject) -> bool:

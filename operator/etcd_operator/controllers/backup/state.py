@@ -14,7 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.backup.resources import CONTAINER, expected_backups
 from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.backup.presence import decode_presence
-from etcd_operator.core.backup.restore_history import cluster_id_entries, request_entries
+from etcd_operator.core.backup.restore_history import cluster_id_entries, lost_revision_entries, request_entries
 from etcd_operator.core.helper.progress import ProgressReport, TaskProgress
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import (
@@ -196,8 +196,10 @@ class Observation:
     @property
     def history(self) -> frozenset[str]:
         """The history entries that a new backup stores."""
-        restores = self.cluster.status.restore_history if self.cluster else None
-        return cluster_id_entries(restores or ()).union(request_entries(restores or ()), self.accepted)
+        history = (self.cluster.status.restore_history if self.cluster else None) or ()
+        return cluster_id_entries(history).union(
+            request_entries(history), lost_revision_entries(history), self.accepted
+        )
 
     @property
     def backup_id(self) -> str:

@@ -11,6 +11,7 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `CHILD.PARENT_REVISION.REVISION.FINGERPRINT/origin`: the `Origin` of a fork.
 - `CLUSTER_ID/source`: a restored backup descends from this etcd cluster.
 - `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
+- `CLUSTER_ID.REVISION.TIME/lost`: a `LostRevision`.
 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
 from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
@@ -31,6 +32,7 @@ REPLACED_SUFFIX = "/replaced"
 SOURCE_SUFFIX = "/source"
 ACCEPTED_SUFFIX = "/accepted"
 ORIGIN_SUFFIX = "/origin"
+LOST_SUFFIX = "/lost"
 SITE_SUFFIX = "/site"
 UNKNOWN_PARENT_PREFIX = "unknown-"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
@@ -41,7 +43,7 @@ MAX_ACCEPTANCES = 16
 MAX_REQUEST_ENTRIES_BYTES = 2000
 MAX_INHERITED_ANCESTORS = 16
 
-_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted|origin))?")
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted|origin|lost))?")
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
 _REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
 _GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
@@ -49,6 +51,7 @@ _CLUSTER_ID = re.compile(rf"[0-9a-f]{{1,16}}|{UNKNOWN_PARENT_PREFIX}[0-9a-z]{{1,
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 _ORIGIN = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,19}})\.(\d{{1,10}}){ORIGIN_SUFFIX}", re.ASCII)
+_LOST_REVISION = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,11}}){LOST_SUFFIX}", re.ASCII)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -112,6 +115,22 @@ class Acceptance:
     @property
     def entry(self) -> str:
         return f"{self.cluster_id}.{int(self.time.timestamp())}{ACCEPTED_SUFFIX}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LostRevision:
+    """A revision that an etcd cluster had at `time`, and later lacked, as after a rollback of its volumes.
+
+    The revision and the time are those of a backup, or of the end of a recording.
+    """
+
+    cluster_id: str
+    revision: int
+    time: datetime
+
+    @property
+    def entry(self) -> str:
+        return f"{self.cluster_id}.{self.revision}.{int(self.time.timestamp())}{LOST_SUFFIX}"
 
 
 def split_history(text: str) -> frozenset[str]:
@@ -204,8 +223,8 @@ def sites(history: Iterable[str]) -> dict[str, set[str]]:
     by_cluster: dict[str, set[str]] = {}
     for entry in history:
         if entry.endswith(SITE_SUFFIX):
-            cluster_id, *site_ids = entry.removesuffix(SITE_SUFFIX).split(".")
-            by_cluster.setdefault(cluster_id, set()).update(site_ids)
+            cluster_id, *namespace_ids = entry.removesuffix(SITE_SUFFIX).split(".")
+            by_cluster.setdefault(cluster_id, set()).update(namespace_ids)
     return by_cluster
 
 
@@ -220,6 +239,18 @@ def acceptances(history: Iterable[str]) -> list[Acceptance]:
         Acceptance(cluster_id=match[1], time=datetime.fromtimestamp(int(match[2]), UTC))
         for match in filter(None, map(_ACCEPTANCE.fullmatch, history))
     ]
+
+
+def lost_revisions(history: Iterable[str]) -> list[LostRevision]:
+    """Return the lost revisions in a history, in no particular order."""
+    return [
+        LostRevision(cluster_id=match[1], revision=int(match[2]), time=datetime.fromtimestamp(int(match[3]), UTC))
+        for match in filter(None, map(_LOST_REVISION.fullmatch, history))
+    ]
+
+
+def lost_revision_entries(history: Iterable[str]) -> frozenset[str]:
+    return frozenset(filter(_LOST_REVISION.fullmatch, history))
 
 
 def latest_acceptances(history: Iterable[str]) -> tuple[str, ...]:
@@ -237,7 +268,7 @@ def _sources(history: Iterable[str]) -> Iterator[tuple[str, str]]:
 
 
 def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
-    """Return the entries that name an etcd cluster ID instead of a request."""
+    """Return the entries that relate etcd cluster IDs to each other."""
     suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX, ORIGIN_SUFFIX)
     return frozenset(entry for entry in history if entry.endswith(suffixes))
 

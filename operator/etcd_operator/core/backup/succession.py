@@ -11,7 +11,15 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from etcd_operator.core.backup.key_ages import RANKS, KeyAges
-from etcd_operator.core.backup.restore_history import former_cluster_ids, lineage, restored_revision, source_cluster_ids
+from etcd_operator.core.backup.restore_history import (
+    LostRevision,
+    forks,
+    former_cluster_ids,
+    lineage,
+    lost_revisions,
+    restored_revision,
+    source_cluster_ids,
+)
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
@@ -69,6 +77,12 @@ class Contents:
             return False
         is_comparable = self.completed_at < later.started_at and later.is_confirmed and not self.is_corrupt
         return is_comparable and self.cluster_id == later.cluster_id and self.revision > later.revision
+
+    def precedes(self, lost: LostRevision) -> bool:
+        """Return whether this backup was taken from that etcd cluster before it lost the revision."""
+        if self.cluster_id != lost.cluster_id or self.started_at is None or self.is_corrupt:
+            return False
+        return self.started_at <= lost.time and lost.entry not in self.history
 
     @property
     def permanent_keys(self) -> int | None:
@@ -166,6 +180,25 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
     )
 
 
+def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
+    """Return the names of the backups with writes that their etcd cluster has lost. The backups are sorted by age.
+
+    Either a later backup has a lower revision, or the backup is the last one before a `LostRevision` that a later one
+    has stored.
+    """
+    names = set()
+    for lost in lost_revisions({entry for backup in backups for entry in backup.history}):
+        names.update([backup.name for backup in backups if backup.precedes(lost)][-1:])
+    lowest_later: dict[str, Contents] = {}
+    for backup in reversed(backups):
+        later = lowest_later.get(backup.cluster_id)
+        if later and backup.is_ahead_of(later):
+            names.add(backup.name)
+        elif backup.is_confirmed and not backup.is_corrupt:
+            lowest_later[backup.cluster_id] = min(later or backup, backup, key=_revision)
+    return names
+
+
 def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
     """Return the names of the backups whose data the last backup of the same etcd cluster may lack."""
     groups = ([backup for backup in backups if backup.cluster_id == cluster_id] for cluster_id in cluster_ids)
@@ -200,7 +233,8 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
     held, smallest_later, smallest_since_restore = [], latest, latest
-    rolled_back = _find_rolled_back(series, history)
+    if rolled_back := find_rolled_back(series):
+        rolled_back -= _find_restored(series, history)
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
@@ -218,17 +252,20 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     return held[::-1]
 
 
-def _find_rolled_back(series: Sequence[Contents], history: frozenset[str]) -> set[str]:
-    """Return the names of the backups with writes that their etcd cluster has lost, unless they were restored."""
-    names = set()
-    lowest_later: dict[str, Contents] = {}
-    for backup in reversed(series):
-        later = lowest_later.get(backup.cluster_id)
-        if later and backup.is_ahead_of(later):
-            if (restored_revision(history, backup.cluster_id) or 0) < (backup.revision or 0):
-                names.add(backup.name)
-        elif backup.is_confirmed and not backup.is_corrupt:
-            lowest_later[backup.cluster_id] = min(later or backup, backup, key=lambda item: item.revision or 0)
+def _find_restored(series: Sequence[Contents], history: frozenset[str]) -> set[str]:
+    """Return the names of the backups whose writes a restore is known to have brought back.
+
+    A higher revision alone does not show that, because rolled-back volumes can have reached it with other writes.
+    """
+    names: set[str] = set()
+    for fork in forks(history):
+        parents = [backup for backup in series if backup.cluster_id == fork.parent]
+        if fork.revision is None or not parents:
+            continue
+        exact = [index for index, backup in enumerate(parents) if backup.revision == fork.revision]
+        if exact or _revision(parents[-1]) < fork.revision:
+            restored = parents[: exact[-1] + 1] if exact else parents
+            names |= {backup.name for backup in restored} - find_rolled_back(restored)
     return names
 
 
@@ -254,6 +291,10 @@ def _best_by_cluster_id(held: Sequence[Contents], deficient: frozenset[str]) -> 
     largest = {backup.cluster_id: backup for backup in sorted(backups, key=_key_count)}
     complete = [item for item in backups if not item.has_fewer_keys(largest[item.cluster_id], TURNOVER_FRACTION)]
     return tuple({backup.cluster_id: backup for backup in complete}.values())
+
+
+def _revision(backup: Contents) -> int:
+    return backup.revision or 0
 
 
 def _key_count(backup: Contents) -> int:

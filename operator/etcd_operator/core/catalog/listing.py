@@ -9,8 +9,10 @@ from typing import Self
 
 from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.continuous.segments import Recording, from_milliseconds, namespace_of, timeline_of
+from etcd_operator.core.kube.timestamps import parse_timestamp
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -85,7 +87,22 @@ class Catalog:
 
     def reach(self, base: BackupManifest) -> int:
         """Return the highest revision to which a replay can advance from the backup."""
+        if base.revision < self.discarded_until(base):
+            return base.revision
         return self.recording.reach(timeline_of_backup(base), base.revision)
+
+    def lost_revisions_of(self, base: BackupManifest) -> list[LostRevision]:
+        """Return the recorded revisions that the backup's etcd cluster has lost at any time."""
+        return [lost for lost in self._lost_revisions if lost.cluster_id == base.cluster_id]
+
+    @cached_property
+    def _lost_revisions(self) -> list[LostRevision]:
+        return lost_revisions(marker.entry for marker in self.recording.history)
+
+    def discarded_until(self, base: BackupManifest) -> int:
+        """Return the last revision whose segments a rollback of the volumes before this backup has discarded, or 0."""
+        earlier = (lost for lost in self.lost_revisions_of(base) if lost.time < parse_timestamp(base.started_at))
+        return max((lost.revision for lost in earlier), default=0)
 
     def schedules_of(self, cluster: str) -> set[str]:
         """Return the names of the schedules that have backups of the EtcdCluster "NAMESPACE/NAME"."""

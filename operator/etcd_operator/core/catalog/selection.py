@@ -14,7 +14,13 @@ from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcem
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, compare_backups, restorable_series
+from etcd_operator.core.backup.succession import (
+    HOLD_EXPLANATION,
+    Contents,
+    compare_backups,
+    find_rolled_back,
+    restorable_series,
+)
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
 from etcd_operator.core.catalog.volume_copies import SiteBackups, VolumeCopies, recording_sites
@@ -189,7 +195,7 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
         return [last_candidate(catalog, timelines, hidden)]
     point = _last_point(catalog, ancestry)
     held = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
-    return [Candidate.of(_point_at(catalog, backup, backup.revision)) for backup in held]
+    return [Candidate.of(_held_point(catalog, backup)) for backup in held]
 
 
 def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
@@ -429,7 +435,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     if replacements:
         return _refuse_replaced(catalog, query, heads[0], point, replacements)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
-        candidates = [*(_point_at(catalog, backup, backup.revision) for backup in held), point][-MAX_CANDIDATES:]
+        candidates = [*(_held_point(catalog, backup) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
@@ -631,8 +637,8 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
                 return point
             continue
         if ancestor.revision:  # If the volumes were rolled back, the last backup need not be the restored one.
-            bases.sort(key=lambda base: base.revision)
-        elif any(_contents(base).is_ahead_of(_contents(bases[-1])) for base in bases):
+            bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
+        elif find_rolled_back(_series_of(catalog, bases)):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
@@ -662,12 +668,13 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
     for ancestor in ancestry:
         has_point = ancestor.timeline.cluster_id == point.cluster_id
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
+        discarded = catalog.discarded_until(point.base) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
             return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, backup.problem)
         recording, timeline = catalog.recording, ancestor.timeline.name
         is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
-        if ancestor.limit(recording.last_revision(timeline)) > reached and not is_unwritten:
+        if ancestor.limit(recording.last_revision(timeline)) > max(reached, discarded) and not is_unwritten:
             if not has_point:
                 return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
             cause = "Cannot restore the latest revision, because segments before it are missing or invalid."
@@ -718,8 +725,16 @@ def _find_held(
     ]
     if accepted_at:
         series = _since_acceptance(series, ancestry, accepted_at)
-    held = {contents.name for contents in compare_backups(list(map(_contents, series)), are_related=True).held}
+    held = {contents.name for contents in compare_backups(_series_of(catalog, series), are_related=True).held}
     return [base for base in series if base.name in held]
+
+
+def _held_point(catalog: Catalog, backup: BackupManifest) -> Point:
+    """Return the backup, with the later recorded writes if a rollback of the volumes has lost them."""
+    started_at = parse_timestamp(backup.started_at)
+    later = (lost.revision for lost in catalog.lost_revisions_of(backup) if started_at <= lost.time)
+    revision = max(backup.revision, min(later, default=0))
+    return _point_at(catalog, backup, min(revision, catalog.reach(backup)))
 
 
 def _since_acceptance(
@@ -734,6 +749,16 @@ def _since_acceptance(
     is_restored = any(item.includes(base) and item.revision for item in ancestry for base in nearest)
     is_accepted_backup = bool(later) and parse_timestamp(later[0].started_at) == time
     return [*nearest, *later] if is_restored and not is_accepted_backup else later
+
+
+def _series_of(catalog: Catalog, backups: Sequence[BackupManifest]) -> list[Contents]:
+    """Give each backup the lost revisions that a recorder had stored by then, as if it had stored them itself."""
+    losses = {lost for backup in backups for lost in catalog.lost_revisions_of(backup)}
+    series = []
+    for backup in backups:
+        entries = (lost.entry for lost in losses if lost.time < parse_timestamp(backup.started_at))
+        series.append(replace(_contents(backup), history=frozenset((*backup.history, *entries))))
+    return series
 
 
 def _contents(manifest: BackupManifest) -> Contents:

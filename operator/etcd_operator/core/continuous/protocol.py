@@ -20,7 +20,7 @@ class RecorderTask:
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
         recipients: The age public keys to encrypt for. Empty for no encryption.
-        history: The entries of the cluster's restore history that name an etcd cluster ID.
+        history: The entries of the cluster's restore history that relate its etcd cluster IDs.
     """
 
     namespace: str

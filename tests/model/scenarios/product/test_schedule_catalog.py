@@ -1,79 +1,43 @@
 """A schedule reports what its store has: other histories, held backups, and backups whose files are gone."""
 
-import re
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from etcd_operator.agent.store.catalog import read_catalog
-from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.names import PURPOSE_LABEL, SUPERSEDE_EARLIER_BACKUPS, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.kube.views import KubeObject
+from model.scenarios.builders_schedule import (
+    BOTH_KINDS,
+    CLUSTER,
+    FROM_SCHEDULE,
+    RECORDING,
+    SCHEDULE,
+    accept_as_printed,
+    delete_backup_objects,
+    is_paused,
+    key_count,
+    last_backup,
+    message,
+    printed_source,
+    reason,
+    restore,
+    run_schedule,
+    start,
+)
 from model.simulator.product.continuous import run_async
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
-
-SCHEDULE, CLUSTER = ("EtcdBackupSchedule", "a-auto"), ("EtcdCluster", "a")
-FROM_SCHEDULE = {"scheduleRef": {"name": "a-auto"}}
-RECORDING: dict[str, Any] = {"continuous": {"enabled": True}}
-BOTH_KINDS = pytest.mark.parametrize("fields", [{}, RECORDING], ids=["snapshots", "continuous"])
-
-
-def start(world: Simulation, keep_last: int = 2, **fields: Any) -> None:
-    """Create a cluster with 100 keys, and a schedule that has a backup."""
-    world.user.create_cluster("a")
-    world.settle()
-    world.user.fill("a", 100)
-    world.user.schedule("a", keep_last, **fields)
-    world.run(15, seconds=3)
-    if "schedule" not in fields:
-        run_schedule(world)
-    assert world.is_ready(*SCHEDULE), world.describe()
-
-
-def run_schedule(world: Simulation, runs: int = 1) -> None:
-    world.wait_for_scheduled_backups(runs)
-    world.settle()
 
 
 def wait_for_listing(world: Simulation) -> None:
     world.run(20, seconds=20)
     world.settle()
-
-
-def reason(world: Simulation, kind: str, name: str) -> str:
-    return KubeObject(world.store.get(kind, name) or {}).condition("Ready").reason
-
-
-def is_paused(world: Simulation) -> bool:
-    has_alert = bool(world.status(*SCHEDULE).get("heldBackups"))
-    assert has_alert == (reason(world, *SCHEDULE) == "RetentionPaused"), world.describe()
-    return has_alert
-
-
-def message(world: Simulation) -> str:
-    return str(world.status(*SCHEDULE)["message"])
-
-
-def last_backup(world: Simulation) -> BackupManifest:
-    return world.bucket.backups[world.status(*SCHEDULE)["lastBackup"]["name"]].manifest
-
-
-def key_count(world: Simulation) -> int:
-    leader = world.leader("a")
-    assert leader is not None
-    return len(leader.data.keys)
-
-
-def delete_backup_objects(world: Simulation) -> None:
-    for raw in world.store.all("EtcdBackup"):
-        world.user.delete("EtcdBackup", raw["metadata"]["name"])
 
 
 def apply_namespace_again(world: Simulation, **cluster_fields: Any) -> None:
@@ -100,28 +64,6 @@ def store_backup_of_drill(world: Simulation, source: BackupManifest) -> str:
     run_async(world.bucket.put(manifest.data_name, run_async(world.bucket.get(source.data_name))))
     run_async(world.bucket.put(manifest_name(name), manifest.to_json().encode()))
     return name
-
-
-def printed_source(world: Simulation) -> Manifest:
-    """Return the source of the restore command in the schedule's message."""
-    match = re.search(r"`kubectl etcd restore -n ns a --schedule a-auto --from (\S+) --at (\d+)`", message(world))
-    assert match, message(world)
-    return {**FROM_SCHEDULE, "name": match[1], "revision": int(match[2])}
-
-
-def accept_as_printed(world: Simulation) -> None:
-    match = re.search(rf"kubectl annotate -n ns etcdbackup (\S+) {SUPERSEDE_EARLIER_BACKUPS}=(\w+)", message(world))
-    assert match, message(world)
-    assert match[1] == last_backup(world).name
-    assert match[2] == world.status("EtcdBackup", match[1])["snapshotSHA256"]
-    world.user.accept_last_backup("a")
-    world.settle()
-
-
-def restore(world: Simulation, source: Manifest, name: str = "a-back") -> str:
-    world.user.restore(name, source)
-    world.settle()
-    return world.phase("EtcdRestore", name)
 
 
 def lose_files(world: Simulation, *names: str) -> dict[str, bytes]:
@@ -352,42 +294,3 @@ def test_unreadable_store_and_old_listing_prove_nothing(world: Simulation) -> No
         world.wait_for_scheduled_backups(1)
     world.bucket.set_state("unreachable")
     world.run(20, seconds=60)
-
-
-def move_volumes(world: Simulation) -> None:
-    """Make this look like another Kubernetes cluster with a copy of the same objects and volumes."""
-    root_ca = world.store.get("ConfigMap", ROOT_CA_CONFIG_MAP)
-    assert root_ca is not None
-    world.store.remove(root_ca)
-    namespace = root_ca["metadata"]["namespace"]
-    world.store.create({"kind": "ConfigMap", "metadata": {"name": ROOT_CA_CONFIG_MAP, "namespace": namespace}})
-    world.operator.restart()
-
-
-def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation) -> None:
-    start(world, keep_last=1)
-    original = last_backup(world).name
-    move_volumes(world)
-    run_schedule(world, 3)
-    assert is_paused(world)
-    assert "copies of the same volumes" in message(world)
-    assert original in world.bucket.backups
-
-    world.user.accept_last_backup("a")
-    world.settle()
-    assert not is_paused(world)
-    run_schedule(world, 2)
-    assert not is_paused(world)
-    assert original not in world.bucket.backups
-
-
-def test_copy_of_the_volumes_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
-    start(world, **RECORDING)
-    move_volumes(world)
-    world.run(10, seconds=3)
-    recorded = world.bucket.segment_names()
-    world.user.fill("a", 10)
-    world.run(40, seconds=5)
-    assert world.bucket.segment_names() == recorded
-    assert reason(world, *SCHEDULE) == "NotRecording"
-    assert "another Kubernetes cluster" in message(world)

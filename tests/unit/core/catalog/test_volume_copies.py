@@ -5,12 +5,13 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.core.backup.restore_history import with_site
+from etcd_operator.core.backup.restore_history import LostRevision, with_site
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.summary_status import held_backups, parse_summary
 from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.continuous.segments import HistoryMarker, Span
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.timestamps import timestamp
@@ -235,6 +236,43 @@ def test_backup_with_a_higher_revision_than_a_later_one_is_held(later: tuple[Sto
     assert offered(catalog(*ROLLED_BACK, *later)) == [name_at(60), name_at(120 if later else 90)]
 
 
+LOST = (LostRevision(cluster_id="a1", revision=200, time=at(60)).entry,)
+OVERTAKEN = (*PRODUCTION, backup_in(EAST, 90, 900, history=LOST))
+
+
+def test_backup_before_a_lost_revision_is_held() -> None:
+    assert offered(catalog(*OVERTAKEN)) == [name_at(60), name_at(90)]
+
+
+def test_lost_revision_is_known_after_a_quorum_recovery() -> None:
+    history = LOST + forked("a1", None, "c1", 80, replaced="a1")
+    assert offered(catalog(*PRODUCTION, backup_in(EAST, 90, 9000, "c1", history))) == [name_at(60), name_at(90)]
+
+
+def test_backup_that_stores_a_lost_revision_is_later_whatever_its_clock_says() -> None:
+    history = (LostRevision(cluster_id="a1", revision=200, time=at(9000)).entry,)
+    assert chosen(
+        catalog(backup_in(EAST, 90, 900, history=history), backup_in(EAST, 95, 950, history=history))
+    ) == name_at(95)
+
+
+@pytest.mark.parametrize("earlier", [OVERTAKEN, (*ROLLED_BACK, backup_in(EAST, 95, 900))], ids=["overtaken", "behind"])
+def test_restore_of_a_higher_revision_does_not_bring_the_lost_writes_back(earlier: tuple[StoredBackup, ...]) -> None:
+    restored = backup_in(EAST, 120, 9000, "c1", forked("a1", 900, "c1", 100, replaced="a1"))
+    assert offered(catalog(*earlier, restored)) == [name_at(60), name_at(120)]
+
+
+def test_restore_between_two_backups_after_the_rollback_does_not_bring_the_lost_writes_back() -> None:
+    restored = backup_in(EAST, 120, 9000, "c1", forked("a1", 300, "c1", 100, replaced="a1"))
+    assert offered(catalog(*ROLLED_BACK, backup_in(EAST, 95, 900), restored)) == [name_at(60), name_at(120)]
+
+
+def test_restore_of_the_held_backup_counts_after_one_of_a_higher_revision() -> None:
+    history = forked("a1", 900, "c1", 100, replaced="a1") + forked("a1", 200, "c2", 110, replaced="c1")
+    stored = catalog(*ROLLED_BACK, backup_in(EAST, 95, 900), backup_in(EAST, 120, 9000, "c2", history))
+    assert chosen(stored) == name_at(120)
+
+
 def test_backups_that_ran_at_the_same_time_may_have_any_order() -> None:
     slow = backup_in(EAST, 60, 200, completed_at=timestamp(at(62)))
     assert chosen(catalog(slow, backup_in(EAST, 61, 199))) == name_at(61)
@@ -265,3 +303,49 @@ def test_restore_without_a_backup_inherits_the_side_that_was_chosen(minute: int,
 def test_replay_does_not_start_before_an_accepted_rollback() -> None:
     stored = catalog(*PRODUCTION, segments("a1", 101, 260, 0, 80), backup_in(EAST, 90, 150, name="manual"))
     assert chosen(stored, known("a1", accepted("a1", 90))) == "manual"
+
+
+# --- A rollback to revision 220, after the last backup. Only the segments have the lost writes.
+
+DISCARDED: tuple[StoredBackup | Span | HistoryMarker, ...] = (
+    *PRODUCTION,
+    segments("a1", 101, 260, 0, 80),
+    *markers((LostRevision(cluster_id="a1", revision=260, time=at(80)).entry,)),
+)
+
+
+def offered_points(stored: Catalog) -> list[tuple[str, int]]:
+    offers = re.findall(r"from\.name (\S+) and from\.revision (\d+)", refusal(stored))
+    return [(chosen(stored, name=name, target=Target(revision=int(text))), int(text)) for name, text in offers]
+
+
+def latest(stored: Catalog, cluster: KnownCluster | None = None) -> tuple[str, int | None]:
+    point = choose(stored, cluster)
+    assert isinstance(point, Point), point
+    return point.base.name, point.revision
+
+
+def test_lost_recorded_writes_are_the_latest_until_the_next_backup() -> None:
+    assert latest(catalog(*DISCARDED)) == (name_at(60), 260)
+
+
+@pytest.mark.parametrize("revision", [221, 260, 900])
+def test_lost_recorded_writes_are_offered_beside_the_next_backup(revision: int) -> None:
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, revision))
+    assert offered_points(stored) == [(name_at(60), 260), (name_at(90), revision)]
+
+
+def test_accepted_backup_is_restored_without_the_discarded_segments() -> None:
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, 221))
+    assert latest(stored, known("a1", accepted("a1", 90))) == (name_at(90), 221)
+
+
+@pytest.mark.parametrize(("minute", "revision"), [(60, 260), (90, 221)])
+def test_restore_without_a_backup_inherits_the_recorded_side_that_was_chosen(minute: int, revision: int) -> None:
+    history = forked("a1", revision, "c1", 100, replaced="a1") + accepted("c1", 99)
+    assert latest(catalog(*DISCARDED, backup_in(EAST, 90, 221), *markers(history))) == (name_at(minute), revision)
+
+
+def test_lost_recorded_writes_are_offered_after_a_quorum_recovery() -> None:
+    recovered = backup_in(EAST, 90, 9000, "c1", forked("a1", None, "c1", 85, replaced="a1"))
+    assert offered_points(catalog(*DISCARDED, recovered)) == [(name_at(60), 260), (name_at(90), 9000)]

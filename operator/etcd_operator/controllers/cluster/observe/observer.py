@@ -16,6 +16,7 @@ from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
 from etcd_operator.controllers.cluster.observe.ca_reservations import list_rival_reservations
 from etcd_operator.controllers.cluster.observe.consumers import is_backup_running, read_consumers
+from etcd_operator.controllers.cluster.observe.lost_revision import find_lost_revision
 from etcd_operator.controllers.cluster.observe.members import MemberObserver, Responses
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import Inventory, ObjectObserver, PreviousRead
@@ -40,6 +41,7 @@ class Observer:
     def __init__(self, context: Context) -> None:
         self._kube = context.kube
         self._cache = context.cache
+        self._etcd = context.etcd
         self._clock = context.clock
         self._new_id = context.new_id
         self._images = context.agent_image
@@ -115,6 +117,9 @@ class Observer:
             answers=responses.answers,
             answered_at=responses.answered_at,
             learner_indexes=await self._members.read_learner_indexes(inventory, responses.answers),
+            lost_revision=await find_lost_revision(
+                self._etcd, self._cache, inventory.names, responses.answers, self.endpoints(inventory)
+            ),
             is_dns_failing=is_dns_failing,
             handshakes=handshakes,
             outdated_bindings=outdated_bindings,

@@ -18,6 +18,7 @@ from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
+from etcd_operator.core.backup.restore_history import LostRevision
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.etcd.auth import AuthStore
@@ -323,6 +324,8 @@ class Observation:
     answers: Mapping[str, MemberProbe] = field(default_factory=dict)
     #: The monotonic time at which the query for `answers` ended.
     answered_at: float = 0.0
+    #: Set while an EtcdBackup of the running etcd cluster has a higher revision than the quorum.
+    lost_revision: LostRevision | None = None
     #: By member ID. A disk is measured only while clients write.
     disks: Mapping[int, Disk] = field(default_factory=dict)
     #: The IDs of the members that report no status, and whose metrics say that they have no leader.

@@ -10,7 +10,9 @@ from etcd_operator.controllers.cluster.operations.common import steps
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.order import OPERATIONS
+from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.kube.conditions import Event
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
 
@@ -76,7 +78,20 @@ def events_for_status_change(before: EtcdClusterStatus, after: EtcdClusterStatus
     """Return events for the significant changes between two statuses."""
     old = {condition.type: condition for condition in before.conditions}
     events = [event for new in after.conditions if (event := _condition_event(old.get(new.type), new))]
+    new_entries = sorted(set(after.restore_history or ()).difference(before.restore_history or ()))
+    events += [
+        _lost_revision_event(item) for item in lost_revisions(new_entries) if item.cluster_id == after.cluster_id
+    ]
     return events + [event for operation in OPERATIONS for event in operation.events(before, after)]
+
+
+def _lost_revision_event(lost: LostRevision) -> Event:
+    message = (
+        f"etcd was found behind revision {lost.revision}, which the backup of {timestamp(lost.time)} has. Its volumes "
+        "may have been rolled back. Restore that backup, or keep the present data and restart the clients that watch "
+        "it, such as API servers."
+    )
+    return Event(type="Warning", reason="RevisionDecreased", message=message)
 
 
 def _condition_event(old: Condition | None, new: Condition) -> Event | None:

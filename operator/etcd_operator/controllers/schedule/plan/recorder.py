@@ -28,6 +28,7 @@ from etcd_operator.core.backup.restore_history import (
     cluster_id_entries,
     forks,
     former_cluster_ids,
+    lost_revision_entries,
     request_entries,
     with_site,
 )
@@ -154,7 +155,7 @@ def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
 
 
 def _needs_base(observed: Observation) -> bool:
-    if _has_unstored_restore(observed) or _has_unstored_rollback(observed):
+    if _has_unstored_history(observed) or _has_unstored_rollback(observed):
         return True
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
@@ -163,7 +164,7 @@ def _needs_base(observed: Observation) -> bool:
 
 
 def _has_unstored_rollback(observed: Observation) -> bool:
-    """Whether the volumes were rolled back since the last backup. Only a lower revision makes earlier backups held."""
+    """Whether the recorder has seen a rollback of the volumes since the last backup. It records nothing then."""
     age_seconds = observed.recorder.report.rollback_age_seconds if observed.recorder.report else None
     if age_seconds is None:
         return False
@@ -171,8 +172,8 @@ def _has_unstored_rollback(observed: Observation) -> bool:
     return all(age.total_seconds() > age_seconds + 1 for age in ages)  # A creation time is rounded down.
 
 
-def _has_unstored_restore(observed: Observation) -> bool:
-    """Whether an EtcdRestore has ended since the last backup. Only a backup takes its outcome to the store.
+def _has_unstored_history(observed: Observation) -> bool:
+    """Whether an EtcdRestore has ended or a revision was lost. Only a backup takes that to the store.
 
     Until then, a rebuild has to ask which data is wanted, and lets a failed restore from Git run after all.
     """
@@ -180,7 +181,7 @@ def _has_unstored_restore(observed: Observation) -> bool:
     if observed.is_suspended or not observed.cluster.is_available or _may_share_store_with_original(observed):
         return False
     stored = (backup.contents.history for backup in observed.backups if backup.completed)
-    return bool(set(request_entries(history)).difference(*stored))
+    return bool(lost_revision_entries(history).union(request_entries(history)).difference(*stored))
 
 
 def _may_share_store_with_original(observed: Observation) -> bool:

@@ -15,6 +15,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.restore_history import lost_revision_entries
 from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
@@ -79,6 +80,9 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
     spec, succession = observed.schedule.spec, observed.succession
     if spec.retention is None or succession.held or find_pause(observed):
         return ()
+    stored = (backup.contents.history for backup in observed.good_backups)
+    if lost_revision_entries(observed.cluster.restore_history or ()).difference(*stored):
+        return ()  # The next good backup stores the loss. Only then does `succession` hold the earlier one.
     expired = expired_backups(observed.backups, spec.retention, timetable, succession)
     if spec.continuous.enabled and spec.retention.max_age:
         # The oldest moment within maxAge is replayed from a base that is older.

@@ -70,6 +70,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     volume_records,
 )
 from etcd_operator.controllers.cluster.state.records.members import compute_member_records
+from etcd_operator.core.backup.restore_history import MAX_HISTORY_ENTRIES
 from etcd_operator.core.kube.names import CLUSTER_ID, RESTART, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
@@ -138,7 +139,7 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
         base = _with_empty_start(base, cluster_record.empty_start)
     if not evidence.cluster_id:
         return base
-    base = _with_later_source(observed, base)
+    base = _with_lost_revision(observed, _with_later_source(observed, base))
     member_records = compute_member_records(observed, base, records)
     applied = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
     applied = replace(applied, next_member=_find_member_to_provision(observed, applied))
@@ -185,6 +186,14 @@ def _with_later_source(observed: Observation, applied: AppliedCluster) -> Applie
     if reports_skipped_backup(status) or empty_start_entry(bootstrap) in applied.restore_history:
         return applied
     return replace(applied, restore_history=applied.restore_history | {bootstrap_history_entry(bootstrap)})
+
+
+def _with_lost_revision(observed: Observation, applied: AppliedCluster) -> AppliedCluster:
+    """Record that etcd is behind a backup. Later backups store the entry, even if etcd has passed that one by then."""
+    lost = observed.lost_revision
+    if lost is None or lost.cluster_id != applied.cluster_id or len(applied.restore_history) >= MAX_HISTORY_ENTRIES:
+        return applied
+    return replace(applied, restore_history=applied.restore_history | {lost.entry})
 
 
 def reports_skipped_backup(status: EtcdClusterStatus) -> bool:

@@ -1,0 +1,327 @@
+"""Volumes that were copied or rolled back keep their etcd cluster ID, although their data has another history."""
+
+import copy
+from collections.abc import Callable
+
+import pytest
+
+from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
+from etcd_operator.core.etcd.model import hex_id
+from model.scenarios.builders_schedule import (
+    CLUSTER,
+    FROM_SCHEDULE,
+    RECORDING,
+    SCHEDULE,
+    accept_as_printed,
+    is_paused,
+    last_backup,
+    message,
+    printed_source,
+    reason,
+    restore,
+    run_schedule,
+    start,
+)
+from model.simulator.product.simulation import Simulation
+
+# --- A copy in another Kubernetes cluster
+
+
+def move_volumes(world: Simulation) -> None:
+    """Make this look like another Kubernetes cluster with a copy of the same objects and volumes."""
+    root_ca = world.store.get("ConfigMap", ROOT_CA_CONFIG_MAP)
+    assert root_ca is not None
+    world.store.remove(root_ca)
+    namespace = root_ca["metadata"]["namespace"]
+    world.store.create({"kind": "ConfigMap", "metadata": {"name": ROOT_CA_CONFIG_MAP, "namespace": namespace}})
+    world.operator.restart()
+
+
+def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation) -> None:
+    start(world, keep_last=1)
+    original = last_backup(world).name
+    move_volumes(world)
+    run_schedule(world, 3)
+    assert is_paused(world)
+    assert "copies of the same volumes" in message(world)
+    assert original in world.bucket.backups
+
+    world.user.accept_last_backup("a")
+    world.settle()
+    assert not is_paused(world)
+    run_schedule(world, 2)
+    assert not is_paused(world)
+    assert original not in world.bucket.backups
+
+
+def test_copy_of_the_volumes_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
+    start(world, **RECORDING)
+    move_volumes(world)
+    world.run(10, seconds=3)
+    recorded = world.bucket.segment_names()
+    world.user.fill("a", 10)
+    world.run(40, seconds=5)
+    assert world.bucket.segment_names() == recorded
+    assert reason(world, *SCHEDULE) == "NotRecording"
+    assert "another Kubernetes cluster" in message(world)
+
+
+def test_copy_whose_backups_hang_expires_nothing(world: Simulation) -> None:
+    start(world, keep_last=1)
+    original = last_backup(world).name
+    move_volumes(world)
+    world.jobs.are_backups_slow = True
+    world.wait_for_scheduled_backups(3)
+    world.jobs.are_backups_slow = False
+    run_schedule(world, 2)
+    assert (is_paused(world), original in world.bucket.backups) == (True, True)
+
+
+def test_restore_in_a_copy_expires_nothing_of_the_original(world: Simulation) -> None:
+    start(world, keep_last=2)
+    earlier = last_backup(world).name
+    world.user.fill("a", 20)
+    run_schedule(world)
+    original = last_backup(world).name
+    move_volumes(world)
+    assert restore(world, {"backupRef": {"name": earlier}}) == "Completed"
+    run_schedule(world, 3)
+    assert original in world.bucket.backups
+
+
+# --- A rollback in place
+
+
+def snapshot_volumes(world: Simulation) -> Callable[[], None]:
+    """Return a function that kills the members, and returns their volumes to the present state."""
+    volumes = [world.kubernetes.nodes.volumes[claim["spec"]["volumeName"]] for claim in world.claims("a")]
+    snapshots = [copy.deepcopy(volume.directories) for volume in volumes]
+    leader = world.leader("a")
+    assert leader is not None
+    data = copy.deepcopy(leader.data)
+    history = copy.deepcopy(world.etcd.history[data.cluster_id])
+
+    def roll_back() -> None:
+        world.faults.cut_power("a", damaged=())
+        for volume, snapshot in zip(volumes, snapshots, strict=True):
+            volume.directories = copy.deepcopy(snapshot)
+        # The checks of each step would blame the operator for the loss.
+        world.etcd.history[data.cluster_id] = history
+        world.ledger.give_up(world.ledger.of_cluster["a"] - data.keys)
+        del world.timelines.by_id[hex_id(data.cluster_id)].log[data.commit :]
+
+    return roll_back
+
+
+def back_up_later_writes(world: Simulation) -> tuple[str, Callable[[], None]]:
+    """Return a scheduled backup with 20 new keys, and a function that rolls the volumes back to before them."""
+    roll_back = snapshot_volumes(world)
+    world.user.fill("a", 20)
+    run_schedule(world)
+    return last_backup(world).name, roll_back
+
+
+def overtake(world: Simulation) -> None:
+    """Write past the revision of the last backup as soon as the cluster serves clients."""
+    world.run_until(lambda: world.write("a"))
+    world.user.fill("a", 40)
+
+
+def decrease_events(world: Simulation) -> list[str]:
+    return [event for event in world.operator.events if event.startswith("Warning RevisionDecreased")]
+
+
+def assert_held(world: Simulation, name: str) -> None:
+    run_schedule(world, 3)
+    assert name in world.bucket.backups
+    assert is_paused(world)
+    assert [backup["name"] for backup in world.status(*SCHEDULE)["heldBackups"]] == [name]
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_rollback_holds_the_lost_writes_although_the_next_backup_has_a_higher_revision(
+    world: Simulation, members: int
+) -> None:
+    start(world, keep_last=1)
+    world.user.edit(*CLUSTER, members=members)
+    world.settle()
+    held, roll_back = back_up_later_writes(world)
+    roll_back()
+    overtake(world)
+    assert_held(world, held)
+    assert len(decrease_events(world)) == 1
+    assert restore(world, FROM_SCHEDULE) == "Failed"
+
+    accept_as_printed(world)
+    run_schedule(world, 2)
+    assert (is_paused(world), held in world.bucket.backups) == (False, False)
+
+
+def test_rollback_is_reported_without_waiting_for_the_timetable(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    world.user.edit(*SCHEDULE, schedule="@yearly")
+    roll_back()
+    overtake(world)
+    world.settle()
+    assert is_paused(world)
+    assert printed_source(world)["name"] == held
+
+
+def test_held_backup_of_a_rollback_is_restored_as_printed(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    keys = world.keys("a")
+    roll_back()
+    overtake(world)
+    assert_held(world, held)
+    assert restore(world, printed_source(world)) == "Completed"
+    run_schedule(world, 2)
+    assert (world.keys("a"), is_paused(world)) == (keys, False)
+
+
+def test_restore_of_a_backup_from_after_the_rollback_does_not_release_the_held_one(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    roll_back()
+    overtake(world)
+    assert_held(world, held)
+    assert restore(world, {"backupRef": {"name": last_backup(world).name}}) == "Completed"
+    assert_held(world, held)
+
+
+@pytest.mark.parametrize("obstacle", ["hanging backups", "unreachable store", "suspended schedule"])
+def test_rollback_is_remembered_until_a_backup_succeeds(world: Simulation, obstacle: str) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    world.jobs.are_backups_slow = obstacle == "hanging backups"
+    world.bucket.set_state("unreachable" if obstacle == "unreachable store" else "up")
+    world.user.edit(*SCHEDULE, suspend=obstacle == "suspended schedule")
+    roll_back()
+    overtake(world)
+    world.operator.restart()
+    world.wait_for_scheduled_backups(2)
+    world.faults.end_all()
+    world.user.edit(*SCHEDULE, suspend=False)
+    assert_held(world, held)
+
+
+def test_backup_that_was_requested_before_the_rollback_expires_nothing(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    world.jobs.are_backups_slow = True
+    world.wait_for_scheduled_backups(1)
+    roll_back()
+    overtake(world)
+    world.jobs.are_backups_slow = False
+    assert_held(world, held)
+
+
+def test_rollback_of_a_paused_cluster_is_remembered(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    world.user.edit(*CLUSTER, paused=True)
+    world.settle()
+    roll_back()
+    overtake(world)
+    world.operator.restart()
+    world.user.edit(*CLUSTER, paused=False)
+    assert_held(world, held)
+
+
+def test_rollback_during_a_hibernation_is_found(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    world.user.edit(*CLUSTER, hibernation={"enabled": True})
+    world.settle()
+    roll_back()
+    world.user.edit(*CLUSTER, hibernation={"enabled": False})
+    overtake(world)
+    assert_held(world, held)
+
+
+@pytest.mark.parametrize("is_deleted_first", [True, False])
+def test_rollback_is_known_to_a_recreated_cluster(world: Simulation, is_deleted_first: bool) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    world.user.edit(*SCHEDULE, suspend=True)
+    if not is_deleted_first:
+        roll_back()
+        overtake(world)
+        world.settle()
+    world.user.delete(*CLUSTER)
+    world.settle()
+    if is_deleted_first:
+        roll_back()
+    world.user.apply_again(*CLUSTER)
+    overtake(world)
+    world.user.edit(*SCHEDULE, suspend=False)
+    assert_held(world, held)
+
+
+def test_second_rollback_needs_its_own_acceptance(world: Simulation) -> None:
+    start(world, keep_last=1)
+    for _ in range(2):
+        held, roll_back = back_up_later_writes(world)
+        roll_back()
+        overtake(world)
+        assert_held(world, held)
+        accept_as_printed(world)
+        assert not is_paused(world)
+
+
+@pytest.mark.parametrize("is_operator_down", [False, True])
+def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, is_operator_down: bool) -> None:
+    start(world, keep_last=1, **RECORDING)
+    held, roll_back = last_backup(world).name, snapshot_volumes(world)
+    world.user.fill("a", 20)
+    world.run(10, seconds=3)
+    keys, timeline = world.keys("a"), world.timelines.by_id[last_backup(world).cluster_id]
+    recorded_log = list(timeline.log)
+    if is_operator_down:
+        world.faults.stop_operator()
+    roll_back()
+    overtake(world)
+    world.run(10, seconds=3)
+    world.faults.repair_operator()
+    assert_held(world, held)
+    timeline.log[: len(recorded_log)] = recorded_log  # The check of a replay knows one history for each cluster ID.
+    assert restore(world, printed_source(world)) == "Completed"
+    run_schedule(world, 2)
+    assert (world.keys("a"), is_paused(world)) == (keys, False)
+
+
+def test_recording_continues_after_an_accepted_rollback(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    held, roll_back = back_up_later_writes(world)
+    roll_back()
+    overtake(world)
+    assert_held(world, held)
+    accept_as_printed(world)
+    run_schedule(world, 2)
+    assert (world.is_ready(*SCHEDULE), held in world.bucket.backups) == (True, False)
+
+
+def test_rollback_that_keeps_all_backed_up_writes_holds_nothing(world: Simulation) -> None:
+    start(world, keep_last=1)
+    roll_back = snapshot_volumes(world)
+    world.user.fill("a", 20)
+    roll_back()
+    overtake(world)
+    run_schedule(world, 2)
+    assert (is_paused(world), decrease_events(world)) == (False, [])
+
+
+def test_quorum_recovery_from_a_rolled_back_volume_keeps_the_backup_with_the_lost_writes(world: Simulation) -> None:
+    start(world, keep_last=1)
+    world.user.edit(*CLUSTER, members=3)
+    world.settle()
+    lost, roll_back = back_up_later_writes(world)
+    roll_back()
+    world.faults.cut_power("a", damaged=("a-1", "a-2"))
+    world.run(30, seconds=5)
+    world.user.recover("a", "a-0", accept_data_loss=True)
+    overtake(world)
+    run_schedule(world, 4)
+    assert lost in world.bucket.backups
+    assert last_backup(world).cluster_id != world.bucket.backups[lost].manifest.cluster_id
