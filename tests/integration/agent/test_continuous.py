@@ -412,14 +412,21 @@ async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
     async with lab.recording() as recorder:
         await record_abandoned_history(lab)
         recorded = await lab.wait_until_stored()
-        assert recorder.report().rollback_age_seconds is None
+        assert not recorder.report().lost_revisions
         await lab.roll_back_volume()
 
         async def has_noticed() -> bool:
-            return recorder.report().rollback_age_seconds is not None
+            return bool(recorder.report().lost_revisions)
 
         await until(has_noticed)
     assert await stored_lost_revisions(lab) == [recorded]
+
+    for number in range(5):
+        await lab.put(b"new-%d" % number)
+    async with lab.recording():  # Its successor must not join the histories either.
+        await lab.wait_until_stored()
+    recording = await read_recording(lab.store, SCHEDULE)
+    assert recording.reach(recording.spans[0].timeline, 1) == recorded
 
 
 async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:

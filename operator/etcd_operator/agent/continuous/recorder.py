@@ -30,7 +30,13 @@ from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
-from etcd_operator.core.backup.restore_history import LostRevision, site_ids, sites
+from etcd_operator.core.backup.restore_history import (
+    LostRevision,
+    latest_lost_revisions,
+    lost_revisions,
+    site_ids,
+    sites,
+)
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.catalog.volume_copies import recording_sites
@@ -117,8 +123,6 @@ class Recorder:
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
-        #: When etcd was found behind the recording, or 0. Its next revisions must not follow the stored ones.
-        self._diverged_ms = 0
         #: The history entries of the recorded revisions that etcd has lost.
         self._lost_entries: set[str] = set()
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
@@ -133,14 +137,13 @@ class Recorder:
             idle = self._pending[0].preceding_idle
         complete_ms = idle.until_ms if idle else 0
         age_seconds = (self._now_ms() - self._listed_ms + self._setback_ms()) / 1000
-        rollback_age_seconds = (self._now_ms() - self._diverged_ms + self._setback_ms()) / 1000
         return RecorderReport(
             recording=_newest(self._recording) if self._recording is not None else None,
             listing=replace(self._listing, age_seconds=age_seconds) if self._listing else None,
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
             problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
-            rollback_age_seconds=rollback_age_seconds if self._diverged_ms else None,
+            lost_revisions=latest_lost_revisions(self._lost_entries),
         )
 
     def _describe_slow_upload(self) -> str:
@@ -206,7 +209,6 @@ class Recorder:
             cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record, change the store's prefix or path")
         if self._cutter is None or self._cutter.timeline != timeline:
-            self._diverged_ms = 0
             recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
             # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
             # recording does not, so that enabling it puts no load on a busy cluster.
@@ -214,19 +216,25 @@ class Recorder:
             self._start_after(timeline, recording.last_revision(timeline) or start_revision)
         assert self._cutter is not None
         recorded = self._cutter.last_revision
-        if revision < recorded or (self._diverged_ms and revision == recorded):
-            if not self._diverged_ms:
-                self._diverged_ms = self._now_ms()
-                self._mark_as_lost(self._cutter)
+        if revision < recorded:
+            self._mark_as_lost(self._cutter)
+        is_lost = self._is_lost(self._cutter)  # etcd's next revisions must not follow the stored ones then.
+        if is_lost and revision <= recorded:
             cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record again, change the store's prefix or path")
-        if self._diverged_ms or revision - recorded > MAX_BACKLOG_REVISIONS:
-            self._diverged_ms = 0
+        if is_lost or revision - recorded > MAX_BACKLOG_REVISIONS:
             self._skip_to(revision)
         return self._cutter
 
+    def _is_lost(self, cutter: Cutter) -> bool:
+        """Whether etcd is known to have lost the last recorded revision."""
+        last = cluster_id_of(cutter.timeline), cutter.last_revision
+        return any((lost.cluster_id, lost.revision) == last for lost in lost_revisions(self._lost_entries))
+
     def _mark_as_lost(self, cutter: Cutter) -> None:
         """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
+        if self._is_lost(cutter):
+            return
         assert self._recording is not None
         recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
         until_ms = max(span.until_ms for span in (cutter.idle_span, *recording.of_timeline(cutter.timeline)))
@@ -337,7 +345,8 @@ class Recorder:
             await self._has_pending.wait()
             try:
                 await self._upload_pending()
-                self._has_pending.clear()
+                if not self._unstored_history:  # A marker can be added while a segment is uploaded.
+                    self._has_pending.clear()
             except StoreError as error:
                 await self._pause_after(error)
 
@@ -395,6 +404,8 @@ class Recorder:
             await self._pause_after(error)
             return
         self._recording = recording.with_spans(self._recent_spans)
+        own_entries = (marker.entry for marker in recording.history if marker.cluster_key == self._cluster.key)
+        self._lost_entries = set(latest_lost_revisions((*own_entries, *self._lost_entries)))
         task = self._task
         own_site, stored_sites = site_ids(task.history), recording_sites(recording, self._cluster.key)
         self._foreign_ids = {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}

@@ -39,6 +39,8 @@ UNKNOWN_PARENT_PREFIX = "unknown-"
 MAX_HISTORY_ENTRIES = 2000
 #: Each backup passes on this many acceptances from the annotations of earlier ones.
 MAX_ACCEPTANCES = 16
+#: Each backup and each report of a recorder has up to this many lost revisions.
+MAX_LOST_REVISIONS = 16
 #: Inherited entries return in the termination message of a staging pod, which has 4,096 bytes for all results.
 MAX_REQUEST_ENTRIES_BYTES = 2000
 MAX_INHERITED_ANCESTORS = 16
@@ -51,7 +53,7 @@ _CLUSTER_ID = re.compile(rf"[0-9a-f]{{1,16}}|{UNKNOWN_PARENT_PREFIX}[0-9a-z]{{1,
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 _ORIGIN = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,19}})\.(\d{{1,10}}){ORIGIN_SUFFIX}", re.ASCII)
-_LOST_REVISION = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,11}}){LOST_SUFFIX}", re.ASCII)
+_LOST_REVISION = re.compile(rf"([0-9a-f]{{1,16}})\.(\d{{1,19}})\.(\d{{1,11}}){LOST_SUFFIX}", re.ASCII)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -249,8 +251,10 @@ def lost_revisions(history: Iterable[str]) -> list[LostRevision]:
     ]
 
 
-def lost_revision_entries(history: Iterable[str]) -> frozenset[str]:
-    return frozenset(filter(_LOST_REVISION.fullmatch, history))
+def latest_lost_revisions(history: Iterable[str]) -> tuple[str, ...]:
+    """Return the entries of the last `MAX_LOST_REVISIONS` lost revisions."""
+    latest = sorted(set(lost_revisions(history)), key=lambda lost: (lost.time, lost.entry))[-MAX_LOST_REVISIONS:]
+    return tuple(lost.entry for lost in latest)
 
 
 def latest_acceptances(history: Iterable[str]) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.continuous.segments import Recording, from_milliseconds, namespace_of, timeline_of
+from etcd_operator.core.continuous.segments import Recording, Span, from_milliseconds, namespace_of, timeline_of
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
 
@@ -87,22 +87,29 @@ class Catalog:
 
     def reach(self, base: BackupManifest) -> int:
         """Return the highest revision to which a replay can advance from the backup."""
-        if base.revision < self.discarded_until(base):
-            return base.revision
+        if any(base.revision < lost.revision for lost in self._lost_before(base)):
+            return base.revision  # The next segments have the writes that a rollback of the volumes has discarded.
         return self.recording.reach(timeline_of_backup(base), base.revision)
 
-    def lost_revisions_of(self, base: BackupManifest) -> list[LostRevision]:
-        """Return the recorded revisions that the backup's etcd cluster has lost at any time."""
-        return [lost for lost in self._lost_revisions if lost.cluster_id == base.cluster_id]
+    def last_recorded_revision(self, base: BackupManifest) -> int:
+        """Return the highest revision of the backup's timeline, except those that it had lost before the backup."""
+        losses = self._lost_before(base)
+
+        def is_discarded(span: Span) -> bool:
+            end = from_milliseconds(span.until_ms).replace(microsecond=0)
+            return any(span.last_revision <= lost.revision and end <= lost.time for lost in losses)
+
+        spans = self.recording.of_timeline(timeline_of_backup(base))
+        return max((span.last_revision for span in spans if not is_discarded(span)), default=0)
 
     @cached_property
-    def _lost_revisions(self) -> list[LostRevision]:
+    def recorded_losses(self) -> list[LostRevision]:
+        """The lost revisions that a recorder has marked in this store."""
         return lost_revisions(marker.entry for marker in self.recording.history)
 
-    def discarded_until(self, base: BackupManifest) -> int:
-        """Return the last revision whose segments a rollback of the volumes before this backup has discarded, or 0."""
-        earlier = (lost for lost in self.lost_revisions_of(base) if lost.time < parse_timestamp(base.started_at))
-        return max((lost.revision for lost in earlier), default=0)
+    def _lost_before(self, base: BackupManifest) -> list[LostRevision]:
+        own = (lost for lost in self.recorded_losses if lost.cluster_id == base.cluster_id)
+        return [lost for lost in own if lost.time < parse_timestamp(base.started_at)]
 
     def schedules_of(self, cluster: str) -> set[str]:
         """Return the names of the schedules that have backups of the EtcdCluster "NAMESPACE/NAME"."""

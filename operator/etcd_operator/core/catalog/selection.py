@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Self
 
 from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids, site_ids
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids, lost_revisions, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import (
     HOLD_EXPLANATION,
@@ -287,7 +287,8 @@ def _select_named(catalog: Catalog, query: Query) -> Point | Failed:
 
 def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Point | Failed:
     target, recording = query.target, catalog.recording
-    suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
+    reaching = (base for base in bases if (target.revision or 0) <= catalog.reach(base))
+    suitable = [base for base in reaching if can_reach(Base.of(base), target, recording)]
     if not suitable:
         if target.revision and (points := _points_on_branches(catalog, bases, target.revision)):
             holders = [item for item in find_branches(recording).values() if item.reaches(target.revision, recording)]
@@ -423,8 +424,13 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
         return _refuse_without_point(catalog, query, timelines)
     replacements = _find_replacements(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
-        offer = "Choose one." if any(item.source for item in replacements) else "This is the nearest restorable point."
-        message = sentences(gap.message, offer, _describe_within_limit(_candidates_for(point, replacements), query))
+        earlier = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))
+        offers = [
+            *(Candidate.of(_held_point(catalog, item)) for item in earlier),
+            *_candidates_for(point, replacements),
+        ]
+        advice = "Choose one." if len(offers) > 1 else "This is the nearest restorable point."
+        message = sentences(gap.message, advice, _describe_within_limit(offers, query))
         return replace(gap, message=message)
     if hidden := timelines.hidden_by(heads[0]):
         return _refuse(
@@ -636,7 +642,7 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             if point := _last_point_without_base(catalog, ancestor):
                 return point
             continue
-        if ancestor.revision:  # If the volumes were rolled back, the last backup need not be the restored one.
+        if ancestor.revision:  # If the volumes were rolled back, an earlier base can come closer to the fork.
             bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
         elif find_rolled_back(_series_of(catalog, bases)):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
@@ -668,13 +674,14 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
     for ancestor in ancestry:
         has_point = ancestor.timeline.cluster_id == point.cluster_id
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
-        discarded = catalog.discarded_until(point.base) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
             return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, backup.problem)
         recording, timeline = catalog.recording, ancestor.timeline.name
         is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
-        if ancestor.limit(recording.last_revision(timeline)) > max(reached, discarded) and not is_unwritten:
+        has_base = ancestor.includes(point.base)
+        recorded = catalog.last_recorded_revision(point.base) if has_base else recording.last_revision(timeline)
+        if ancestor.limit(recorded) > reached and not is_unwritten:
             if not has_point:
                 return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
             cause = "Cannot restore the latest revision, because segments before it are missing or invalid."
@@ -731,9 +738,8 @@ def _find_held(
 
 def _held_point(catalog: Catalog, backup: BackupManifest) -> Point:
     """Return the backup, with the later recorded writes if a rollback of the volumes has lost them."""
-    started_at = parse_timestamp(backup.started_at)
-    later = (lost.revision for lost in catalog.lost_revisions_of(backup) if started_at <= lost.time)
-    revision = max(backup.revision, min(later, default=0))
+    later = (lost.revision for lost in catalog.recorded_losses if _contents(backup).precedes(lost))
+    revision = max((backup.revision, *later))
     return _point_at(catalog, backup, min(revision, catalog.reach(backup)))
 
 
@@ -752,12 +758,25 @@ def _since_acceptance(
 
 
 def _series_of(catalog: Catalog, backups: Sequence[BackupManifest]) -> list[Contents]:
-    """Give each backup the lost revisions that a recorder had stored by then, as if it had stored them itself."""
-    losses = {lost for backup in backups for lost in catalog.lost_revisions_of(backup)}
-    series = []
-    for backup in backups:
-        entries = (lost.entry for lost in losses if lost.time < parse_timestamp(backup.started_at))
-        series.append(replace(_contents(backup), history=frozenset((*backup.history, *entries))))
+    """Return the contents of some backups, each with the lost revisions from before it, whoever has stored them.
+
+    A loss is omitted if the last backup before it is not among these. An earlier one would be blamed for it.
+    """
+    series, names = list(map(_contents, backups)), {backup.name for backup in backups}
+    stored = lost_revisions({entry for backup in backups for entry in backup.history})
+    losses = {*stored, *catalog.recorded_losses}
+    regular = [_contents(base) for base in catalog.bases if not base.safety_snapshot] if losses else []
+    for lost in losses:
+        last = next((contents for contents in reversed(regular) if contents.precedes(lost)), None)
+        if last is None or last.name not in names:
+            series = [replace(item, history=item.history - {lost.entry}) for item in series]
+        else:
+            series = [
+                replace(item, history=item.history | {lost.entry})
+                if item.started_at and lost.time < item.started_at
+                else item
+                for item in series
+            ]
     return series
 
 

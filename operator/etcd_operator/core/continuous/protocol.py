@@ -59,7 +59,7 @@ class RecorderReport:
             until the recorder has caught up with that timeline.
         lag_seconds: The age of the oldest write that may be missing from the store.
         problem: The error that keeps the recorder from etcd or from the store, or "".
-        rollback_age_seconds: For how long etcd has been behind the recording, as after a rollback of its volumes.
+        lost_revisions: The history entries of the recorded revisions that etcd has lost. See `LostRevision`.
     """
 
     recording: Recording | None = None
@@ -67,7 +67,7 @@ class RecorderReport:
     idle: Span | None = None
     lag_seconds: float = 0.0
     problem: str = ""
-    rollback_age_seconds: float | None = None
+    lost_revisions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

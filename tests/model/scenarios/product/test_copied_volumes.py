@@ -2,6 +2,7 @@
 
 import copy
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 
@@ -289,6 +290,42 @@ def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, 
     assert restore(world, printed_source(world)) == "Completed"
     run_schedule(world, 2)
     assert (world.keys("a"), is_paused(world)) == (keys, False)
+
+
+def lose_recorded_writes(world: Simulation, **fields: Any) -> str:
+    """Roll back the writes since the last backup, and return its name. The next backup has a lower revision."""
+    start(world, keep_last=1, **RECORDING, **fields)
+    held = last_backup(world).name
+    world.user.fill("a", 5)
+    roll_back = snapshot_volumes(world)
+    world.user.fill("a", 50)
+    world.run(10, seconds=3)
+    roll_back()
+    assert_held(world, held)
+    return held
+
+
+def test_lost_recorded_writes_outlast_a_restore_while_the_recorder_is_replaced(world: Simulation) -> None:
+    held = lose_recorded_writes(world)
+    world.recorders.are_new_pods_rejected = True
+    assert restore(world, {"backupRef": {"name": last_backup(world).name}}) == "Completed"
+    run_schedule(world, 2)
+    assert held in world.bucket.backups
+
+
+def test_lost_recorded_writes_stay_held_if_the_store_no_longer_shows_the_loss(world: Simulation) -> None:
+    """That is so after the advised change of the prefix."""
+    held = lose_recorded_writes(world)
+    world.user.edit(*SCHEDULE, continuous={"enabled": False})
+    world.settle()
+    for name in [name for name in world.bucket._objects if name.endswith("_lost.history")]:
+        del world.bucket._objects[name]
+    assert_held(world, held)
+
+
+def test_replay_is_not_tested_across_a_rollback(world: Simulation) -> None:
+    lose_recorded_writes(world, verify="Restore")
+    assert not [name for name in world.bucket._objects if name.endswith(".invalid")]
 
 
 def test_recording_continues_after_an_accepted_rollback(world: Simulation) -> None:

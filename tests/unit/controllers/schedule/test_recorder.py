@@ -186,12 +186,18 @@ def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
     assert find_extra_base(observed)
 
 
-@pytest.mark.parametrize(("age_seconds", "is_due"), [(5, True), (700, False), (None, False)])
-def test_rolled_back_volumes_get_one_base_at_once(age_seconds: float | None, is_due: bool) -> None:
+def test_rolled_back_volumes_get_one_base_at_once() -> None:
     observed = recording_until(200, *backup_series(1, last=NOW - timedelta(minutes=10)))
     assert observed.recorder.report
-    report = replace(observed.recorder.report, idle=None, rollback_age_seconds=age_seconds)
-    assert bool(find_extra_base(with_recorder(observed, report=report))) == is_due
+    report = replace(observed.recorder.report, idle=None)
+    available = {"type": "Available", "status": "True", "reason": "R", "message": "m", "lastTransitionTime": NOW}
+    status = {**observed.cluster.model_dump(by_alias=True), "conditions": [available]}
+    observed = replace(observed, cluster=EtcdClusterStatus.model_validate(status))
+    assert not find_extra_base(with_recorder(observed, report=report))
+    observed = with_recorder(observed, report=replace(report, lost_revisions=("a1.200.1767225600/lost", "invalid")))
+    assert find_extra_base(observed)
+    contents = replace(observed.backups[0].contents, history=frozenset(observed.lost_revisions))
+    assert not find_extra_base(with_backup(observed, 0, contents=contents))
 
 
 def test_extra_bases_follow_a_change_of_keys_one_at_a_time() -> None:

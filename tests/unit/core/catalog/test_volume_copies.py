@@ -349,3 +349,27 @@ def test_restore_without_a_backup_inherits_the_recorded_side_that_was_chosen(min
 def test_lost_recorded_writes_are_offered_after_a_quorum_recovery() -> None:
     recovered = backup_in(EAST, 90, 9000, "c1", forked("a1", None, "c1", 85, replaced="a1"))
     assert offered_points(catalog(*DISCARDED, recovered)) == [(name_at(60), 260), (name_at(90), 9000)]
+
+
+def test_gap_after_a_rollback_does_not_hide_the_lost_writes() -> None:
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, 221), segments("a1", 264, 300, 95, 100))
+    assert offered_points(stored) == [(name_at(60), 260), (name_at(90), 221)]
+
+
+def test_writes_that_another_recorder_has_stored_after_the_rollback_are_not_skipped() -> None:
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, 221), segments("a1", 222, 250, 90, 100))
+    assert "Cannot restore the latest revision" in refusal(stored, known("a1", accepted("a1", 90)))
+
+
+def test_discarded_revision_is_replayed_from_the_base_before_the_rollback() -> None:
+    assert chosen(catalog(*DISCARDED, backup_in(EAST, 90, 221)), target=Target(revision=250)) == name_at(60)
+
+
+def test_recorder_that_came_furthest_decides_what_is_offered() -> None:
+    lagging = markers((LostRevision(cluster_id="a1", revision=210, time=at(70)).entry,))
+    assert offered_points(catalog(*DISCARDED, *lagging, backup_in(EAST, 90, 900)))[0] == (name_at(60), 260)
+
+
+def test_backup_long_before_a_rollback_is_not_blamed_for_it() -> None:
+    restored = backup_in(EAST, 120, 9000, "c1", LOST + forked("a1", 150, "c1", 100, replaced="a1"))
+    assert chosen(catalog(*PRODUCTION, backup_in(EAST, 90, 150, history=LOST), restored)) == name_at(120)

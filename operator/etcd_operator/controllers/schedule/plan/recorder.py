@@ -28,7 +28,6 @@ from etcd_operator.core.backup.restore_history import (
     cluster_id_entries,
     forks,
     former_cluster_ids,
-    lost_revision_entries,
     request_entries,
     with_site,
 )
@@ -155,21 +154,12 @@ def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
 
 
 def _needs_base(observed: Observation) -> bool:
-    if _has_unstored_history(observed) or _has_unstored_rollback(observed):
+    if _has_unstored_history(observed):
         return True
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
     can_run = not observed.is_suspended and observed.cluster_spec is not None
     return can_run and any(backup.is_missing or backup.is_damaged for backup in observed.backups[-1:])
-
-
-def _has_unstored_rollback(observed: Observation) -> bool:
-    """Whether the recorder has seen a rollback of the volumes since the last backup. It records nothing then."""
-    age_seconds = observed.recorder.report.rollback_age_seconds if observed.recorder.report else None
-    if age_seconds is None:
-        return False
-    ages = (observed.at - backup.created_at for backup in observed.good_backups)
-    return all(age.total_seconds() > age_seconds + 1 for age in ages)  # A creation time is rounded down.
 
 
 def _has_unstored_history(observed: Observation) -> bool:
@@ -180,8 +170,9 @@ def _has_unstored_history(observed: Observation) -> bool:
     history = observed.cluster.restore_history or ()
     if observed.is_suspended or not observed.cluster.is_available or _may_share_store_with_original(observed):
         return False
-    stored = (backup.contents.history for backup in observed.backups if backup.completed)
-    return bool(lost_revision_entries(history).union(request_entries(history)).difference(*stored))
+    completed = [backup for backup in observed.backups if backup.completed]
+    requests = set(request_entries(history)).difference(*(backup.contents.history for backup in completed))
+    return bool(requests) or observed.has_loss_unknown_to(completed)
 
 
 def _may_share_store_with_original(observed: Observation) -> bool:

@@ -15,7 +15,6 @@ from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.restore_history import lost_revision_entries
 from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
@@ -46,7 +45,7 @@ def plan_run(observed: Observation, timetable: Timetable) -> Plan:
     if (restore := observed.cluster.restore) and _is_switching(observed.cluster, restore):
         problem = run_not_started(sentences("The next backup is waiting for a restore to finish.", restore.message))
         return Plan(problem=problem, requeue_after=RESTORE_POLL_SECONDS)
-    manifest = build_backup(observed.schedule, run)
+    manifest = build_backup(observed.schedule, run, observed.lost_revisions)
     name = manifest["metadata"]["name"]
     replaced = [f"EtcdBackup {name} replaces {old.name}, which has not finished. {old.message}" for old in run.replaces]
     event = Event(type="Normal", reason="BackupReplaced", message=sentences(*replaced)) if replaced else None
@@ -80,8 +79,7 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
     spec, succession = observed.schedule.spec, observed.succession
     if spec.retention is None or succession.held or find_pause(observed):
         return ()
-    stored = (backup.contents.history for backup in observed.good_backups)
-    if lost_revision_entries(observed.cluster.restore_history or ()).difference(*stored):
+    if observed.has_loss_unknown_to(observed.good_backups):
         return ()  # The next good backup stores the loss. Only then does `succession` hold the earlier one.
     expired = expired_backups(observed.backups, spec.retention, timetable, succession)
     if spec.continuous.enabled and spec.retention.max_age:

@@ -1,5 +1,6 @@
 """The observed state of an EtcdBackupSchedule, which is the only input to its rules and status."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Literal
@@ -11,7 +12,7 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.missing import Presence
-from etcd_operator.core.backup.restore_history import acceptances, forks
+from etcd_operator.core.backup.restore_history import acceptances, forks, latest_lost_revisions
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
@@ -220,6 +221,17 @@ class Observation:
         key = f"{self.schedule.metadata.namespace}/{self.schedule.spec.cluster_ref.name}"
         entries = (entry for backup in self.backups for entry in backup.accepted)
         return known_cluster_of(key, self.cluster, {*entries, *self.accepted})
+
+    @property
+    def lost_revisions(self) -> tuple[str, ...]:
+        """The history entries of the rollbacks of volumes that the cluster, the recorder or a backup has reported."""
+        reported = self.recorder.report.lost_revisions if self.recorder.report else ()
+        inherited = (entry for backup in self.backups for entry in backup.contents.history)
+        return latest_lost_revisions({*(self.cluster.restore_history or ()), *reported, *inherited})
+
+    def has_loss_unknown_to(self, backups: Iterable[BackupRecord]) -> bool:
+        """Whether none of the backups has stored one of the `lost_revisions`."""
+        return bool(set(self.lost_revisions).difference(*(backup.contents.history for backup in backups)))
 
     @property
     def accepted_at(self) -> datetime | None:
