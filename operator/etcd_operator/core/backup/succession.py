@@ -181,21 +181,21 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
 
 
 def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
-    """Return the names of the backups with writes that their etcd cluster has lost. The backups are sorted by age.
+    """Return the names of the backups with writes that a rollback of the volumes has lost and no restore has returned.
 
-    Either a later backup has a lower revision, or the backup is the last one before a `LostRevision` that a later one
-    has stored.
+    Either a later backup has a lower revision, or the backup is the last one before a `LostRevision`. The backups are
+    sorted oldest first.
     """
-    names = set()
-    for lost in lost_revisions({entry for backup in backups for entry in backup.history}):
-        names.update([backup.name for backup in backups if backup.precedes(lost)][-1:])
-    lowest_later: dict[str, Contents] = {}
-    for backup in reversed(backups):
-        later = lowest_later.get(backup.cluster_id)
-        if later and backup.is_ahead_of(later):
-            names.add(backup.name)
-        elif backup.is_confirmed and not backup.is_corrupt:
-            lowest_later[backup.cluster_id] = min(later or backup, backup, key=_revision)
+    history = frozenset(entry for backup in backups for entry in backup.history)
+    names = _find_ahead_of_later(backups)
+    if names:
+        names -= _find_restored(backups, history)
+    for lost in lost_revisions(history):
+        own = [backup for backup in backups if backup.cluster_id == lost.cluster_id]
+        earlier = [backup for backup in own if backup.precedes(lost)]
+        later = [backup for backup in own if not backup.precedes(lost)]
+        if earlier and not _was_restored(lost, later, history):
+            names.add(earlier[-1].name)
     return names
 
 
@@ -233,8 +233,7 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
     held, smallest_later, smallest_since_restore = [], latest, latest
-    if rolled_back := find_rolled_back(series):
-        rolled_back -= _find_restored(series, history)
+    rolled_back = find_rolled_back(series)
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
@@ -252,6 +251,26 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     return held[::-1]
 
 
+def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
+    names = set()
+    lowest_later: dict[str, Contents] = {}
+    for backup in reversed(series):
+        later = lowest_later.get(backup.cluster_id)
+        if later and backup.is_ahead_of(later):
+            names.add(backup.name)
+        elif backup.is_confirmed and not backup.is_corrupt:
+            lowest_later[backup.cluster_id] = min(later or backup, backup, key=_revision)
+    return names
+
+
+def _was_restored(lost: LostRevision, later: Sequence[Contents], history: frozenset[str]) -> bool:
+    """Return whether a restore has reached the lost revision, and cannot have used one of the `later` backups."""
+    revisions = {fork.revision for fork in forks(history) if fork.parent == lost.cluster_id and fork.revision}
+    if not later:
+        return any(revision >= lost.revision for revision in revisions)
+    return lost.revision in revisions - {backup.revision for backup in later}
+
+
 def _find_restored(series: Sequence[Contents], history: frozenset[str]) -> set[str]:
     """Return the names of the backups whose writes a restore is known to have brought back.
 
@@ -265,7 +284,7 @@ def _find_restored(series: Sequence[Contents], history: frozenset[str]) -> set[s
         exact = [index for index, backup in enumerate(parents) if backup.revision == fork.revision]
         if exact or _revision(parents[-1]) < fork.revision:
             restored = parents[: exact[-1] + 1] if exact else parents
-            names |= {backup.name for backup in restored} - find_rolled_back(restored)
+            names |= {backup.name for backup in restored} - _find_ahead_of_later(restored)
     return names
 
 

@@ -11,8 +11,8 @@ from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.continuous.segments import Recording, Span, from_milliseconds, namespace_of, timeline_of
-from etcd_operator.core.kube.timestamps import parse_timestamp
+from etcd_operator.core.continuous.segments import Recording, from_milliseconds, namespace_of, timeline_of
+from etcd_operator.core.continuous.windows import Base
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -87,29 +87,19 @@ class Catalog:
 
     def reach(self, base: BackupManifest) -> int:
         """Return the highest revision to which a replay can advance from the backup."""
-        if any(base.revision < lost.revision for lost in self._lost_before(base)):
-            return base.revision  # The next segments have the writes that a rollback of the volumes has discarded.
-        return self.recording.reach(timeline_of_backup(base), base.revision)
+        return Base.of(base).reach(self.recording)
 
     def last_recorded_revision(self, base: BackupManifest) -> int:
         """Return the highest revision of the backup's timeline, except those that it had lost before the backup."""
-        losses = self._lost_before(base)
-
-        def is_discarded(span: Span) -> bool:
-            end = from_milliseconds(span.until_ms).replace(microsecond=0)
-            return any(span.last_revision <= lost.revision and end <= lost.time for lost in losses)
-
-        spans = self.recording.of_timeline(timeline_of_backup(base))
-        return max((span.last_revision for span in spans if not is_discarded(span)), default=0)
+        spans = set(self.recording.of_timeline(timeline_of_backup(base)))
+        return max(
+            (span.last_revision for span in spans.difference(Base.of(base).discarded_spans(self.recording))), default=0
+        )
 
     @cached_property
     def recorded_losses(self) -> list[LostRevision]:
         """The lost revisions that a recorder has marked in this store."""
         return lost_revisions(marker.entry for marker in self.recording.history)
-
-    def _lost_before(self, base: BackupManifest) -> list[LostRevision]:
-        own = (lost for lost in self.recorded_losses if lost.cluster_id == base.cluster_id)
-        return [lost for lost in own if lost.time < parse_timestamp(base.started_at)]
 
     def schedules_of(self, cluster: str) -> set[str]:
         """Return the names of the schedules that have backups of the EtcdCluster "NAMESPACE/NAME"."""

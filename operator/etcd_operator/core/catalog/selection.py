@@ -287,8 +287,7 @@ def _select_named(catalog: Catalog, query: Query) -> Point | Failed:
 
 def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Point | Failed:
     target, recording = query.target, catalog.recording
-    reaching = (base for base in bases if (target.revision or 0) <= catalog.reach(base))
-    suitable = [base for base in reaching if can_reach(Base.of(base), target, recording)]
+    suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
     if not suitable:
         if target.revision and (points := _points_on_branches(catalog, bases, target.revision)):
             holders = [item for item in find_branches(recording).values() if item.reaches(target.revision, recording)]
@@ -425,12 +424,10 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     replacements = _find_replacements(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
         earlier = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))
-        offers = [
-            *(Candidate.of(_held_point(catalog, item)) for item in earlier),
-            *_candidates_for(point, replacements),
-        ]
-        advice = "Choose one." if len(offers) > 1 else "This is the nearest restorable point."
-        message = sentences(gap.message, advice, _describe_within_limit(offers, query))
+        choices = [Candidate.of(_held_point(catalog, backup)) for backup in earlier]
+        choices += _candidates_for(point, replacements)
+        advice = "Choose one." if len(choices) > 1 else "This is the nearest restorable point."
+        message = sentences(gap.message, advice, _describe_within_limit(choices, query))
         return replace(gap, message=message)
     if hidden := timelines.hidden_by(heads[0]):
         return _refuse(

@@ -85,5 +85,5 @@ def _trace_back(end: Branch, base: Base, branches: Mapping[str, Branch], recordi
             return []
         route.insert(0, parent)
     # A backup that was restored by itself needs no segment, whichever revision it has within its bounds.
-    reach = max(base.latest_revision, recording.reach(base.timeline, base.revision))
+    reach = max(base.latest_revision, base.reach(recording))
     return route if base.revision <= route[0].origin.parent_revision <= reach else []

@@ -6,7 +6,8 @@ from datetime import datetime, timedelta
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.continuous.segments import Recording, from_milliseconds, timeline_of
+from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
+from etcd_operator.core.continuous.segments import Recording, Span, cluster_id_of, from_milliseconds, timeline_of
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 
 _SECOND = timedelta(seconds=1)
@@ -18,14 +19,17 @@ class Base:
 
     Attributes:
         revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
-        completed_at: Rounded down to a whole second.
+        started_at, completed_at: Rounded down to a whole second.
+        losses: The lost revisions that are known without the recording's markers.
     """
 
     name: str
     timeline: str
     revision: int
     latest_revision: int
+    started_at: datetime
     completed_at: datetime
+    losses: tuple[LostRevision, ...] = ()
 
     @classmethod
     def of(cls, manifest: BackupManifest) -> Self:
@@ -34,13 +38,36 @@ class Base:
             timeline=timeline_of(manifest.namespace, manifest.cluster_id),
             revision=manifest.revision,
             latest_revision=manifest.latest_revision,
+            started_at=parse_timestamp(manifest.started_at),
             completed_at=parse_timestamp(manifest.completed_at),
+            losses=tuple(lost_revisions(manifest.history)),
         )
 
     @property
     def usable_from(self) -> datetime:
         """A time that follows all revisions in the snapshot."""
         return self.completed_at + _SECOND
+
+    def reach(self, recording: Recording) -> int:
+        """Return the highest revision to which a replay can advance from this base."""
+        if any(span.last_revision > self.revision for span in self.discarded_spans(recording)):
+            return self.revision
+        return recording.reach(self.timeline, self.revision)
+
+    def discarded_spans(self, recording: Recording) -> list[Span]:
+        """Return the spans whose last writes a rollback of the volumes had discarded before this backup began."""
+        known = (*self.losses, *lost_revisions(marker.entry for marker in recording.history))
+        losses = [
+            item for item in known if item.cluster_id == cluster_id_of(self.timeline) and item.time < self.started_at
+        ]
+
+        def is_discarded(span: Span, lost: LostRevision) -> bool:
+            if not span.is_timed:
+                return span.last_revision <= lost.revision
+            since, until = (from_milliseconds(ms).replace(microsecond=0) for ms in (span.since_ms, span.until_ms))
+            return since <= lost.time and until < self.started_at
+
+        return [span for lost in losses for span in recording.of_timeline(self.timeline) if is_discarded(span, lost)]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -79,7 +106,7 @@ def find_windows(bases: Sequence[Base], recording: Recording) -> list[Window]:
 
 def _windows_of_base(base: Base, recording: Recording) -> Iterator[Window]:
     """Yield the periods that a replay from this base can restore."""
-    reach = recording.reach(base.timeline, base.revision)
+    reach = base.reach(recording)
     invalid_times = [span.since_ms for span in recording.invalid_after(base.timeline, base.revision)]
     for span in recording.of_timeline(base.timeline):
         start = max(base.usable_from, _round_up(from_milliseconds(span.since_ms)))
@@ -96,7 +123,7 @@ def can_reach(base: Base, target: Target, recording: Recording) -> bool:
     """Whether a replay from the base reaches exactly the target, which is a time or a revision."""
     if target.time:
         return any(window.start <= target.time <= window.end for window in _windows_of_base(base, recording))
-    return base.latest_revision <= (target.revision or 0) <= recording.reach(base.timeline, base.revision)
+    return base.latest_revision <= (target.revision or 0) <= base.reach(recording)
 
 
 def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording) -> str:
@@ -108,7 +135,7 @@ def describe_nearest(target: Target, bases: Sequence[Base], recording: Recording
         points = [timestamp(point) for point in (earlier, later) if point]
     else:
         revision = target.revision or 0
-        ends = (max(recording.reach(base.timeline, base.revision), base.latest_revision) for base in bases)
+        ends = (max(base.reach(recording), base.latest_revision) for base in bases)
         lower = max((end for end in ends if end < revision), default=None)
         higher = min((base.latest_revision for base in bases if base.latest_revision > revision), default=None)
         points = [f"revision {point}" for point in (lower, higher) if point]

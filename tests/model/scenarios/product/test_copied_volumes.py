@@ -325,7 +325,31 @@ def test_lost_recorded_writes_stay_held_if_the_store_no_longer_shows_the_loss(wo
 
 def test_replay_is_not_tested_across_a_rollback(world: Simulation) -> None:
     lose_recorded_writes(world, verify="Restore")
+    world.user.fill("a", 5)
+    run_schedule(world)
     assert not [name for name in world.bucket._objects if name.endswith(".invalid")]
+
+
+def test_restore_of_the_base_alone_does_not_release_the_lost_recorded_writes(world: Simulation) -> None:
+    held = lose_recorded_writes(world)
+    assert restore(world, {"backupRef": {"name": held}}) == "Completed"
+    run_schedule(world, 2)
+    assert (held in world.bucket.backups, is_paused(world)) == (True, True)
+
+
+def test_restore_of_a_lost_manual_backup_ends_the_pause(world: Simulation) -> None:
+    start(world, keep_last=1)
+    roll_back = snapshot_volumes(world)
+    world.user.fill("a", 20)
+    world.user.back_up("a-manual")
+    world.settle()
+    roll_back()
+    overtake(world)
+    run_schedule(world)
+    assert is_paused(world)
+    assert restore(world, {"backupRef": {"name": "a-manual"}}) == "Completed"
+    run_schedule(world, 2)
+    assert not is_paused(world)
 
 
 def test_recording_continues_after_an_accepted_rollback(world: Simulation) -> None:

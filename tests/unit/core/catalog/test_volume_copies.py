@@ -15,7 +15,7 @@ from etcd_operator.core.continuous.segments import HistoryMarker, Span
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.timestamps import timestamp
-from support.catalogs import accepted, at, backup, catalog, forked, markers, name_at, segments
+from support.catalogs import accepted, at, backup, catalog, forked, markers, name_at, segments, started
 
 DAY = 24 * 60
 #: The IDs of the operator's namespace and of the cluster's.
@@ -373,3 +373,19 @@ def test_recorder_that_came_furthest_decides_what_is_offered() -> None:
 def test_backup_long_before_a_rollback_is_not_blamed_for_it() -> None:
     restored = backup_in(EAST, 120, 9000, "c1", LOST + forked("a1", 150, "c1", 100, replaced="a1"))
     assert chosen(catalog(*PRODUCTION, backup_in(EAST, 90, 150, history=LOST), restored)) == name_at(120)
+
+
+def test_restored_history_without_a_backup_is_replayed_from_the_base_before_the_rollback() -> None:
+    history = forked("a1", 260, "c1", 100, replaced="a1") + accepted("c1", 99) + started("c1", 260, 9000)
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, 221), *markers(history), segments("c1", 9001, 9010, 100, 110))
+    assert latest(stored) == (name_at(60), 9010)
+
+
+@pytest.mark.parametrize(
+    ("recorded", "revision"),
+    [(segments("a1", 101, 260, 0, 80), 150), (segments("a1", 151, 260, 90, 100), 260)],
+    ids=["before-the-rollback", "in-a-new-prefix"],
+)
+def test_rollback_that_no_recorder_has_marked_discards_only_earlier_segments(recorded: Span, revision: int) -> None:
+    stored = catalog(recorded, backup_in(EAST, 90, 150, history=LOST))
+    assert latest(stored, known("a1", accepted("a1", 90))) == (name_at(90), revision)

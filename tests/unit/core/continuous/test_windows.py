@@ -37,6 +37,7 @@ def base(revision: int, seconds: int, latest: int = 0, timeline: str = "ns.a") -
         timeline=timeline,
         revision=revision,
         latest_revision=latest or revision,
+        started_at=at(seconds - 1),
         completed_at=at(seconds - 1),
     )
 

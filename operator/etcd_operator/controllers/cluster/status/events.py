@@ -88,8 +88,8 @@ def events_for_status_change(before: EtcdClusterStatus, after: EtcdClusterStatus
 def _lost_revision_event(lost: LostRevision) -> Event:
     message = (
         f"etcd was found behind revision {lost.revision}, which the backup of {timestamp(lost.time)} has. Its volumes "
-        "may have been rolled back. Restore that backup, or keep the present data and restart the clients that watch "
-        "it, such as API servers."
+        "may have been rolled back. Restore the point that its schedule offers, or else that backup. To keep the "
+        "present data, restart the clients that watch it, such as API servers."
     )
     return Event(type="Warning", reason="RevisionDecreased", message=message)
 

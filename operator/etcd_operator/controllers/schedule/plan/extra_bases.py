@@ -40,6 +40,6 @@ def _reachable_bases(observed: Observation, bases: list[BackupRecord]) -> Iterat
         return
     for earlier, later in pairwise(bases):
         is_alike = (earlier.cluster_id, set(earlier.recipients)) == (later.cluster_id, set(later.recipients))
-        reach = recording.reach(base_of(observed, earlier).timeline, earlier.revision)
+        reach = base_of(observed, earlier).reach(recording)
         if is_alike and earlier.revision <= later.revision <= reach:
             yield later

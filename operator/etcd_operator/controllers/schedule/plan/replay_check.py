@@ -40,7 +40,7 @@ def find_due_test(observed: Observation) -> StoreRun | None:
         return None
     schedule, (first, second) = observed.schedule, pair
     # The test itself marks the revisions as invalid, and its result must still be read then.
-    if replace(recording, invalid=()).reach(base_of(observed, first).timeline, first.revision) < second.revision:
+    if base_of(observed, first).reach(replace(recording, invalid=())) < second.revision:
         return None
     identity = schedule.spec.encryption.identity_ref if schedule.spec.encryption else None
     task = ReplayTestPod(

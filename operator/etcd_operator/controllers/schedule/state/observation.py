@@ -230,7 +230,7 @@ class Observation:
         return latest_lost_revisions({*(self.cluster.restore_history or ()), *reported, *inherited})
 
     def has_loss_unknown_to(self, backups: Iterable[BackupRecord]) -> bool:
-        """Whether none of the backups has stored one of the `lost_revisions`."""
+        """Whether some lost revision is in the history of none of these backups."""
         return bool(set(self.lost_revisions).difference(*(backup.contents.history for backup in backups)))
 
     @property

@@ -8,6 +8,7 @@ from itertools import pairwise
 from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.continuous.segments import (
     Recording,
     Span,
@@ -51,14 +52,16 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
         timeline=timeline_of(observed.schedule.metadata.namespace, backup.cluster_id),
         revision=backup.revision,
         latest_revision=backup.revision,
+        started_at=backup.taken_at,
         completed_at=backup.completed_at or backup.created_at,
+        losses=tuple(lost_revisions(backup.contents.history)),
     )
 
 
 def reaches(observed: Observation, backup: BackupRecord, span: Span) -> bool:
     """Whether a replay from the backup reaches the end of the span."""
     base, recording = base_of(observed, backup), observed.recorder.recording or Recording()
-    return base.timeline == span.timeline and recording.reach(base.timeline, base.revision) >= span.last_revision
+    return base.timeline == span.timeline and base.reach(recording) >= span.last_revision
 
 
 def is_recording_restorable(observed: Observation) -> bool:
