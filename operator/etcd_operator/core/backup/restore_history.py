@@ -244,7 +244,7 @@ def acceptances(history: Iterable[str]) -> list[Acceptance]:
 
 
 def lost_revisions(history: Iterable[str]) -> list[LostRevision]:
-    """Return the lost revisions in a history, in no particular order."""
+    """Return the lost revisions in a history, in the order of its entries."""
     return [
         LostRevision(cluster_id=match[1], revision=int(match[2]), time=datetime.fromtimestamp(int(match[3]), UTC))
         for match in filter(None, map(_LOST_REVISION.fullmatch, history))
@@ -252,7 +252,7 @@ def lost_revisions(history: Iterable[str]) -> list[LostRevision]:
 
 
 def latest_lost_revisions(history: Iterable[str]) -> tuple[str, ...]:
-    """Return the entries of the last `MAX_LOST_REVISIONS` lost revisions."""
+    """Return the entries of the last `MAX_LOST_REVISIONS` lost revisions, oldest first."""
     latest = sorted(set(lost_revisions(history)), key=lambda lost: (lost.time, lost.entry))[-MAX_LOST_REVISIONS:]
     return tuple(lost.entry for lost in latest)
 

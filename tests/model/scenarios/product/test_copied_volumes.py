@@ -1,6 +1,7 @@
 """Volumes that were copied or rolled back keep their etcd cluster ID, although their data has another history."""
 
 import copy
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -156,6 +157,12 @@ def test_rollback_holds_the_lost_writes_although_the_next_backup_has_a_higher_re
     accept_as_printed(world)
     run_schedule(world, 2)
     assert (is_paused(world), held in world.bucket.backups) == (False, False)
+
+    world.user.delete(*CLUSTER)
+    world.settle()
+    world.user.apply_again(*CLUSTER)
+    world.settle()
+    assert len(decrease_events(world)) == 1
 
 
 def test_rollback_is_reported_without_waiting_for_the_timetable(world: Simulation) -> None:
@@ -347,6 +354,7 @@ def test_restore_of_a_lost_manual_backup_ends_the_pause(world: Simulation) -> No
     overtake(world)
     run_schedule(world)
     assert is_paused(world)
+    assert re.findall(r"a-auto-\S+ \(|--from a-manual", message(world)) == ["--from a-manual"]
     assert restore(world, {"backupRef": {"name": "a-manual"}}) == "Completed"
     run_schedule(world, 2)
     assert not is_paused(world)

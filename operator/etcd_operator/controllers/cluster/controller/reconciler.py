@@ -53,7 +53,11 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
-from etcd_operator.controllers.cluster.status.events import events_for_status_change, events_for_steps
+from etcd_operator.controllers.cluster.status.events import (
+    events_for_lost_revision,
+    events_for_status_change,
+    events_for_steps,
+)
 from etcd_operator.controllers.cluster.status.expected_outages import has_had_clients
 from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.etcd.errors import EtcdError
@@ -430,6 +434,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         started_at = self._clock.monotonic()
         is_due = self._is_status_due(current, new)
         events = events_for_status_change(inventory.cluster.status, new)
+        events += events_for_lost_revision(current.state.observed.lost_revision, inventory.cluster.status, new)
         try:
             updated = await self._write_status(memory.key, inventory.raw, new, events, is_due=is_due)
         except LeadershipLost:

@@ -10,7 +10,7 @@ from etcd_operator.controllers.cluster.operations.common import steps
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.order import OPERATIONS
-from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
+from etcd_operator.core.backup.restore_history import LostRevision
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
@@ -78,20 +78,21 @@ def events_for_status_change(before: EtcdClusterStatus, after: EtcdClusterStatus
     """Return events for the significant changes between two statuses."""
     old = {condition.type: condition for condition in before.conditions}
     events = [event for new in after.conditions if (event := _condition_event(old.get(new.type), new))]
-    new_entries = sorted(set(after.restore_history or ()).difference(before.restore_history or ()))
-    events += [
-        _lost_revision_event(item) for item in lost_revisions(new_entries) if item.cluster_id == after.cluster_id
-    ]
     return events + [event for operation in OPERATIONS for event in operation.events(before, after)]
 
 
-def _lost_revision_event(lost: LostRevision) -> Event:
+def events_for_lost_revision(
+    lost: LostRevision | None, before: EtcdClusterStatus, after: EtcdClusterStatus
+) -> list[Event]:
+    """Report the observed loss once. A recreated EtcdCluster also gains the old entries of its volumes."""
+    if lost is None or lost.entry in (before.restore_history or ()) or lost.entry not in (after.restore_history or ()):
+        return []
     message = (
-        f"etcd was found behind revision {lost.revision}, which the backup of {timestamp(lost.time)} has. Its volumes "
+        f"etcd is behind revision {lost.revision}, which the backup of {timestamp(lost.time)} has. Its volumes "
         "may have been rolled back. Restore the point that its schedule offers, or else that backup. To keep the "
         "present data, restart the clients that watch it, such as API servers."
     )
-    return Event(type="Warning", reason="RevisionDecreased", message=message)
+    return [Event(type="Warning", reason="RevisionDecreased", message=message)]
 
 
 def _condition_event(old: Condition | None, new: Condition) -> Event | None:

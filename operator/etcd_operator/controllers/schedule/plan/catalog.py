@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from etcd_operator.api.catalog import CatalogSummary, StoredPoint
 from etcd_operator.controllers.schedule.plan.store_check import checked_catalog
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.core.backup.restore_history import forks
+from etcd_operator.core.backup.restore_history import LostRevision, forks, lost_revisions
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
 from etcd_operator.core.catalog.selection import (
@@ -23,6 +23,7 @@ from etcd_operator.core.catalog.selection import (
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
 from etcd_operator.core.continuous.segments import cluster_id_of
 from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
 #: The time of a condition is rounded down, and a report takes time to arrive.
@@ -101,14 +102,24 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     cause = (
         _describe_held(observed, pause.held) if pause.held else f"the latest backup may lack data. {HOLD_EXPLANATION}"
     )
+    remedy = "If data was lost, restore a backup by name."
+    if lost := _find_loss_after(observed, pause.held):  # The held backup itself may have none of the lost writes.
+        cause = f"etcd has lost writes that it had at {timestamp(lost.time)}. Its volumes may have been rolled back."
+        remedy = f"To get them back, restore revision {lost.revision} from the store that has it."
     if not pause.stored:
         advice = _annotate_command(observed, observed.good_backups[-1])
-        return f"Retention is paused, because {cause} If data was lost, restore a backup by name.{advice}"
+        return f"Retention is paused, because {cause} {remedy}{advice}"
     return sentences(
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
         "If data was lost, restore it.",
         describe_candidates(map(candidate_of, pause.stored), query),
     ) + _describe_acceptance(observed, _after_last(pause.stored))
+
+
+def _find_loss_after(observed: Observation, held: Sequence[Contents]) -> LostRevision | None:
+    """Return the last lost revision, if it follows all the held backups."""
+    losses = lost_revisions(observed.lost_revisions)[-1:] if held else []
+    return next((lost for lost in losses if all(backup.precedes(lost) for backup in held)), None)
 
 
 def _after_last(points: Sequence[StoredPoint]) -> datetime:
