@@ -149,11 +149,13 @@ class Lab:
         clock: Callable[[], float] = time.time,
         connect: Callable[[], BackupStore] | None = None,
         history: tuple[str, ...] = (),
+        schedule_uid: str = "uid-one",
     ) -> AsyncIterator[Recorder]:
         """Run a recorder, and wait until it has caught up."""
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
+            schedule_uid=schedule_uid,
             address=self.endpoint.address,
             certificate=self.certificate(),
             recipients=recipients,

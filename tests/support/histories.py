@@ -136,7 +136,7 @@ class History:
             )
             owners = next((listed for listed in self.owner_lists if listed.revision >= revision), OwnerRoles(revision))
             encoder.add(Record(change=change, arrived_ms=arrival_ms(revision), lease_ttls=leases, owners=owners))
-        times = {"since_ms": arrival_ms(first - 1), "until_ms": arrival_ms(last)} if is_timed else {}
+        times: dict[str, Any] = {"since_ms": arrival_ms(first - 1), "until_ms": arrival_ms(last)} if is_timed else {}
         segment, content = encoder.finish(Span(timeline=timeline, first_revision=first, last_revision=last, **times))
         await store.put(stored_name(schedule, segment.name), content)
         return stored_name(schedule, segment.name)

@@ -398,7 +398,7 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
         if has_new_base and number == 0:
             await asyncio.sleep(1.1)
             await lab.back_up()
-    async with lab.recording():
+    async with lab.recording(schedule_uid="recreated"):  # It cannot check the tags of its predecessor.
         await lab.wait_until_stored()
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
@@ -427,6 +427,31 @@ async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
         await lab.wait_until_stored()
     recording = await read_recording(lab.store, SCHEDULE)
     assert recording.reach(recording.spans[0].timeline, 1) == recorded
+
+
+async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: Lab) -> None:
+    async with lab.recording():
+        await record_abandoned_history(lab)
+        recorded = await lab.wait_until_stored()
+    await lab.roll_back_volume()
+    for number in range(5):
+        await lab.put(b"new-%d" % number)
+    async with lab.recording():
+        await lab.wait_until_stored()
+    recording = await read_recording(lab.store, SCHEDULE)
+    assert (recording.reach(recording.spans[0].timeline, 1), await stored_lost_revisions(lab)) == (recorded, [recorded])
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+async def test_new_recorder_takes_no_compaction_for_a_rollback(lab: Lab) -> None:
+    source = random.Random(2)
+    for _ in range(8):
+        async with lab.recording():
+            await lab.write_randomly(source, 5)
+            recorded = await lab.wait_until_stored()
+        await lab.compact(recorded)
+        await lab.write_randomly(source, 5)
+    assert await stored_lost_revisions(lab) == []
 
 
 async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,20 +3,26 @@
 Events have no time, so a revision is stamped on arrival. That is a good estimate only while the watch keeps up. The
 recorder therefore *confirms* every second that it has all acknowledged writes. If confirmations pause while etcd
 accepts writes, no segment covers that period. Its revisions can then be restored only by their numbers.
+
+Rolled-back volumes reuse revisions. A new recorder must notice that without decrypting a segment, so each segment's
+name has a *tag*: a hash of its last revision's fingerprint. The hash has a key, so that it reveals no value.
 """
 
+import hmac
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import Segment, Span
+from etcd_operator.core.continuous.segments import TAG_CHARS, Segment, Span
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
 #: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
 #: therefore lack the writes of the last seconds before it.
 MAX_DELAY_MS: Final = 5000
+#: A tag begins with this many characters that identify its key.
+_KEY_ID_CHARS: Final = 4
 
 
 class Cutter:
@@ -24,6 +30,7 @@ class Cutter:
 
     Args:
         last_revision: The revision that precedes the first segment.
+        last_tag: The tag with which that revision was stored, or "". It is ignored if it has another `tag_key`.
         emit: Receives each finished segment and its content.
     """
 
@@ -35,10 +42,14 @@ class Cutter:
         interval_ms: int,
         recipients: Sequence[str],
         emit: Callable[[Segment, bytes], None],
+        tag_key: str = "",
+        last_tag: str = "",
     ) -> None:
         self.timeline = timeline
         self.last_revision = last_revision
         self._last_fingerprint: int | None = None
+        self._tag_key = tag_key
+        self._stored_tag = last_tag if last_tag.startswith(self._hash("key")[:_KEY_ID_CHARS]) else ""
         #: The last time at which the recorder had all acknowledged writes, or 0.
         self._confirmed_ms = 0
         self._confirmed_revision = last_revision
@@ -72,7 +83,10 @@ class Cutter:
 
     def is_next(self, change: Change) -> bool:
         """Whether the change continues the history that has been added."""
-        has_same_history = self._last_fingerprint in (None, change.previous_fingerprint)
+        if self._last_fingerprint is None:
+            has_same_history = self._stored_tag in ("", self._tag_of(change.previous_fingerprint))
+        else:
+            has_same_history = self._last_fingerprint == change.previous_fingerprint
         return has_same_history and change.revision == self.last_revision + 1
 
     def add(self, record: Record) -> None:
@@ -119,7 +133,14 @@ class Cutter:
             last_revision=self.last_revision,
             since_ms=self._since_ms if is_timed else 0,
             until_ms=until_ms if is_timed else 0,
+            tag=self._stored_tag if self._last_fingerprint is None else self._tag_of(self._last_fingerprint),
         )
+
+    def _tag_of(self, fingerprint: int) -> str:
+        return (self._hash("key")[:_KEY_ID_CHARS] + self._hash(str(fingerprint)))[:TAG_CHARS]
+
+    def _hash(self, text: str) -> str:
+        return hmac.digest(self._tag_key.encode(), text.encode(), "sha256").hex()
 
     def _cut(self, until_ms: int, now_ms: int) -> None:
         self._emit(*self._encoder.finish(self._span(until_ms)))

@@ -213,7 +213,9 @@ class Recorder:
             # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
             # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
-            self._start_after(timeline, recording.last_revision(timeline) or start_revision)
+            self._start_after(
+                timeline, recording.last_revision(timeline) or start_revision, recording.last_tag(timeline)
+            )
         assert self._cutter is not None
         recorded = self._cutter.last_revision
         if revision < recorded:
@@ -252,7 +254,7 @@ class Recorder:
         print(f"Revisions {self._cutter.last_revision + 1} to {revision} are not recorded.", flush=True)
         self._start_after(self._cutter.timeline, revision)
 
-    def _start_after(self, timeline: str, revision: int) -> None:
+    def _start_after(self, timeline: str, revision: int, tag: str = "") -> None:
         if self._cutter:
             self._cutter.flush(self._now_ms())
         self._lease_ttls.clear()
@@ -262,6 +264,8 @@ class Recorder:
             interval_ms=int(self._task.interval_seconds * 1000),
             recipients=self._task.recipients,
             emit=self._enqueue,
+            tag_key=self._task.schedule_uid,
+            last_tag=tag,
         )
 
     async def _follow(

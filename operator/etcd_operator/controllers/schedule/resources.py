@@ -74,6 +74,7 @@ def recorder_deployment(
     task = RecorderTask(
         namespace=schedule.metadata.namespace,
         schedule=schedule.metadata.name,
+        schedule_uid=schedule.metadata.uid,
         cluster=spec.cluster_ref.name,
         address=url.partition("://")[2],
         certificate=ETCD_CLIENT_PATH if has_tls else "",

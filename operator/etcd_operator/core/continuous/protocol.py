@@ -16,6 +16,7 @@ class RecorderTask:
     """What to record.
 
     Attributes:
+        schedule_uid: The key for the tags in the segments' names. The store does not have it.
         cluster: The name of the EtcdCluster.
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
@@ -25,6 +26,7 @@ class RecorderTask:
 
     namespace: str
     schedule: str
+    schedule_uid: str = ""
     cluster: str = ""
     address: str
     certificate: str = ""

@@ -23,7 +23,9 @@ def at(seconds: float) -> datetime:
 
 
 def span(first: int, last: int, since: float | None = None, until: float = 0, timeline: str = "ns.a") -> Span:
-    times = {} if since is None else {"since_ms": to_milliseconds(at(since)), "until_ms": to_milliseconds(at(until))}
+    times: dict[str, Any] = (
+        {} if since is None else {"since_ms": to_milliseconds(at(since)), "until_ms": to_milliseconds(at(until))}
+    )
     return Span(timeline=timeline, first_revision=first, last_revision=last, **times)
 
 
