@@ -190,11 +190,14 @@ def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
     names = _find_ahead_of_later(backups)
     if names:
         names -= _find_restored(backups, history)
-    for lost in lost_revisions(history):
+    # Several losses can follow one backup. A restore of the highest revision returns the others too.
+    for lost in sorted(lost_revisions(history), key=lambda lost: lost.revision):
         own = [backup for backup in backups if backup.cluster_id == lost.cluster_id]
         earlier = [backup for backup in own if backup.precedes(lost)]
         later = [backup for backup in own if not backup.precedes(lost)]
-        if earlier and not _was_restored(lost, later, history):
+        if earlier and _was_restored(lost, later, history):
+            names.discard(earlier[-1].name)
+        elif earlier:
             names.add(earlier[-1].name)
     return names
 

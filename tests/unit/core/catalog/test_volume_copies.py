@@ -389,3 +389,9 @@ def test_restored_history_without_a_backup_is_replayed_from_the_base_before_the_
 def test_rollback_that_no_recorder_has_marked_discards_only_earlier_segments(recorded: Span, revision: int) -> None:
     stored = catalog(recorded, backup_in(EAST, 90, 150, history=LOST))
     assert latest(stored, known("a1", accepted("a1", 90))) == (name_at(90), revision)
+
+
+def test_restore_of_the_recorded_writes_also_returns_those_of_their_base() -> None:
+    history = LOST + forked("a1", 260, "c1", 100, replaced="a1")
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, 150, history=LOST), backup_in(EAST, 120, 9000, "c1", history))
+    assert chosen(stored) == name_at(120)
