@@ -149,13 +149,13 @@ class Lab:
         clock: Callable[[], float] = time.time,
         connect: Callable[[], BackupStore] | None = None,
         history: tuple[str, ...] = (),
-        schedule_uid: str = "uid-one",
+        tag_key: str = "d1",
     ) -> AsyncIterator[Recorder]:
         """Run a recorder, and wait until it has caught up."""
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
-            schedule_uid=schedule_uid,
+            tag_key=tag_key,
             address=self.endpoint.address,
             certificate=self.certificate(),
             recipients=recipients,

@@ -398,7 +398,7 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
         if has_new_base and number == 0:
             await asyncio.sleep(1.1)
             await lab.back_up()
-    async with lab.recording(schedule_uid="recreated"):  # It cannot check the tags of its predecessor.
+    async with lab.recording(tag_key="d2"):  # It cannot check the tags of its predecessor.
         await lab.wait_until_stored()
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 

@@ -264,7 +264,7 @@ class Recorder:
             interval_ms=int(self._task.interval_seconds * 1000),
             recipients=self._task.recipients,
             emit=self._enqueue,
-            tag_key=self._task.schedule_uid,
+            tag_key=self._task.tag_key,
             last_tag=tag,
         )
 

@@ -16,7 +16,7 @@ class RecorderTask:
     """What to record.
 
     Attributes:
-        schedule_uid: The key for the tags in the segments' names. The store does not have it.
+        tag_key: The key for the tags in the segments' names. It must stay with the volumes, and not be in the store.
         cluster: The name of the EtcdCluster.
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
@@ -26,7 +26,7 @@ class RecorderTask:
 
     namespace: str
     schedule: str
-    schedule_uid: str = ""
+    tag_key: str = ""
     cluster: str = ""
     address: str
     certificate: str = ""
