@@ -91,10 +91,9 @@ class Catalog:
 
     def last_recorded_revision(self, base: BackupManifest) -> int:
         """Return the highest revision of the backup's timeline, except those that it had lost before the backup."""
-        spans = set(self.recording.of_timeline(timeline_of_backup(base)))
-        return max(
-            (span.last_revision for span in spans.difference(Base.of(base).discarded_spans(self.recording))), default=0
-        )
+        spans = self.recording.of_timeline(timeline_of_backup(base))
+        discarded = Base.of(base).discarded_spans(self.recording)
+        return max((span.last_revision for span in spans if span not in discarded), default=0)
 
     @cached_property
     def recorded_losses(self) -> list[LostRevision]:

@@ -759,22 +759,21 @@ def _series_of(catalog: Catalog, backups: Sequence[BackupManifest]) -> list[Cont
 
     A loss is omitted if the last backup before it is not among these. An earlier one would be blamed for it.
     """
-    series, names = list(map(_contents, backups)), {backup.name for backup in backups}
+    series = list(map(_contents, backups))
     stored = lost_revisions({entry for backup in backups for entry in backup.history})
     losses = {*stored, *catalog.recorded_losses}
-    regular = [_contents(base) for base in catalog.bases if not base.safety_snapshot] if losses else []
-    for lost in losses:
-        last = next((contents for contents in reversed(regular) if contents.precedes(lost)), None)
-        if last is None or last.name not in names:
-            series = [replace(item, history=item.history - {lost.entry}) for item in series]
-        else:
-            series = [
-                replace(item, history=item.history | {lost.entry})
-                if item.started_at and lost.time < item.started_at
-                else item
-                for item in series
-            ]
-    return series
+    if not losses:
+        return series
+    names = {backup.name for backup in backups}
+    newest_first = [_contents(base) for base in reversed(catalog.bases) if not base.safety_snapshot]
+    last_names = {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
+    relevant = {lost for lost in losses if last_names[lost] in names}
+
+    def history_of(contents: Contents) -> frozenset[str]:
+        earlier = (lost.entry for lost in relevant if contents.started_at and lost.time < contents.started_at)
+        return contents.history.union(earlier).difference(lost.entry for lost in losses - relevant)
+
+    return [replace(contents, history=history_of(contents)) for contents in series]
 
 
 def _contents(manifest: BackupManifest) -> Contents:

@@ -56,10 +56,9 @@ class Base:
 
     def discarded_spans(self, recording: Recording) -> list[Span]:
         """Return the spans whose last writes a rollback of the volumes had discarded before this backup began."""
+        cluster_id = cluster_id_of(self.timeline)
         known = (*self.losses, *lost_revisions(marker.entry for marker in recording.history))
-        losses = [
-            item for item in known if item.cluster_id == cluster_id_of(self.timeline) and item.time < self.started_at
-        ]
+        losses = [lost for lost in known if lost.cluster_id == cluster_id and lost.time < self.started_at]
 
         def is_discarded(span: Span, lost: LostRevision) -> bool:
             if not span.is_timed:
