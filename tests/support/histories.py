@@ -3,7 +3,6 @@
 import io
 import random
 import struct
-import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -18,6 +17,7 @@ from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.segments import Span
+from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.snapshot.bbolt import Database
 from etcd_operator.core.snapshot.bbolt_writer import DatabaseWriter
 from support.stored_backups import save_backup
@@ -103,8 +103,9 @@ class History:
         return entries
 
     def fingerprint(self, revision: int) -> int:
-        puts = (event.kv.SerializeToString() for event in self.events.get(revision, ()) if not event.type)
-        return zlib.crc32(b"".join(puts))
+        events = self.events.get(revision, ())
+        puts = [event.kv.SerializeToString() for event in events if not event.type]
+        return fingerprint_of(puts, [event.kv.key for event in events if event.type])
 
     async def save_base(self, store: BackupStore, buckets: Buckets | None = None, **fields: Any) -> BackupManifest:
         """Store the present state as the backup `BASE`. `buckets` are added to its database."""

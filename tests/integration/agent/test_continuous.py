@@ -442,6 +442,43 @@ async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: 
     assert (recording.reach(recording.spans[0].timeline, 1), await stored_lost_revisions(lab)) == (recorded, [recorded])
 
 
+async def test_new_recorder_notices_a_rollback_after_which_another_key_was_deleted(lab: Lab) -> None:
+    await lab.put(b"first", b"second")
+    await lab.save_volume()
+    async with lab.recording():
+        await lab.delete(b"first")
+        recorded = await lab.wait_until_stored()
+    await lab.roll_back_volume()
+    await lab.delete(b"second")
+    await lab.put(b"new")
+    async with lab.recording():
+        await lab.wait_until_stored()
+    assert await stored_lost_revisions(lab) == [recorded]
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+@pytest.mark.parametrize("ending", ["range", "lease", "transaction"])
+async def test_recording_continues_after_a_compaction_at_a_deletion(lab: Lab, ending: str) -> None:
+    async with lab.recording():
+        lease = await lab.grant(600)
+        await lab.put(b"deleted/2", b"deleted/1", b"deleted/3", lease=lease)
+        if ending == "range":
+            await lab.delete(b"deleted/")
+        elif ending == "lease":
+            await lab.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
+        else:
+            deletion = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"deleted/1"))
+            await lab.transact(rpc.RequestOp(request_put=rpc.PutRequest(key=b"put")), deletion)
+        await lab.compact(await lab.wait_until_stored())
+    await lab.back_up()
+    await lab.save_volume()  # This restarts etcd, which then reads the deletions from its disk.
+    last = await lab.put(b"after")
+    async with lab.recording():
+        await lab.wait_until_stored()
+    assert await stored_lost_revisions(lab) == []
+    assert await lab.restore_to(Target()) == await lab.contents(last)
+
+
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
 async def test_new_recorder_takes_no_compaction_for_a_rollback(lab: Lab) -> None:
     source = random.Random(2)

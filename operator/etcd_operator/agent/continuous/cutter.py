@@ -16,6 +16,7 @@ from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import TAG_CHARS, Segment, Span
+from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
 #: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
@@ -49,7 +50,8 @@ class Cutter:
         self.last_revision = last_revision
         self._last_fingerprint: int | None = None
         self._tag_key = tag_key
-        self._stored_tag = last_tag if last_tag.startswith(self._hash("key")[:_KEY_ID_CHARS]) else ""
+        self._key_id = self._hash("key")[:_KEY_ID_CHARS]
+        self._stored_tag = last_tag if last_tag.startswith(self._key_id) else ""
         #: The last time at which the recorder had all acknowledged writes, or 0.
         self._confirmed_ms = 0
         self._confirmed_revision = last_revision
@@ -83,10 +85,11 @@ class Cutter:
 
     def is_next(self, change: Change) -> bool:
         """Whether the change continues the history that has been added."""
+        previous = change.previous_fingerprint
         if self._last_fingerprint is None:
-            has_same_history = self._stored_tag in ("", self._tag_of(change.previous_fingerprint))
+            has_same_history = previous == UNKNOWN_FINGERPRINT or self._stored_tag in ("", self._tag_of(previous))
         else:
-            has_same_history = self._last_fingerprint == change.previous_fingerprint
+            has_same_history = can_be_same_revision(self._last_fingerprint, previous)
         return has_same_history and change.revision == self.last_revision + 1
 
     def add(self, record: Record) -> None:
@@ -137,7 +140,7 @@ class Cutter:
         )
 
     def _tag_of(self, fingerprint: int) -> str:
-        return (self._hash("key")[:_KEY_ID_CHARS] + self._hash(str(fingerprint)))[:TAG_CHARS]
+        return (self._key_id + self._hash(str(fingerprint)))[:TAG_CHARS]
 
     def _hash(self, text: str) -> str:
         return hmac.digest(self._tag_key.encode(), text.encode(), "sha256").hex()

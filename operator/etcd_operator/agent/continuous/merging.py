@@ -26,6 +26,7 @@ from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
+from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Write
@@ -146,11 +147,12 @@ class _FirstPass:
         """Add the revisions with which the branch started, and repeat its revision bump."""
         planner, origin = self._planner, branch.origin
         await self.add(parent, origin.parent_revision)
-        if (planner.revision, self._fingerprint) != (origin.parent_revision, origin.fingerprint):
+        has_same_writes = can_be_same_revision(self._fingerprint, origin.fingerprint)
+        if planner.revision != origin.parent_revision or not has_same_writes:
             cause = f"Cluster ID {branch.cluster_id} started with other writes than those that the store has."
             raise await parent.give_up(Unusable(cause), planner.revision)
         planner.bump(origin.revision)
-        self._fingerprint = 0
+        self._fingerprint = UNKNOWN_FINGERPRINT
 
     async def add(self, timeline: Timeline, until: int) -> None:
         """Add the revisions up to `until`. Of overlapping segments, any intact one will do."""
@@ -184,7 +186,7 @@ class _FirstPass:
         planner = self._planner
         try:
             for record in _records_in(range(planner.revision + 1, until + 1), stored, content):
-                if record.change.previous_fingerprint != self._fingerprint:
+                if not can_be_same_revision(record.change.previous_fingerprint, self._fingerprint):
                     return Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
                 planner.add(record.change.revision, _decode_writes(record))
                 planner.owner_roles = advance_owners(planner.owner_roles, record.owners, record.change.revision)

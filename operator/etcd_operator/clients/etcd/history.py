@@ -1,7 +1,6 @@
 """Reads etcd's revisions from a watch. All methods can raise `EtcdError`."""
 
 import asyncio
-import zlib
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
@@ -16,6 +15,7 @@ from etcd_operator.clients.etcd.messages import RoleList
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
+from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, fingerprint_of
 from etcd_operator.core.etcd.model import Endpoint
 
 #: etcd splits a watch response at its `max-request-bytes`, which users can raise.
@@ -34,16 +34,14 @@ class Change:
     Attributes:
         events: The events in their order, as a serialized WatchResponse.
         lease_ids: The leases that its puts attach keys to.
-        fingerprint, previous_fingerprint: The CRC-32 of the encoded key-value pairs that this revision and the one
-            before it have put. Rolled-back volumes keep the cluster ID and reuse revisions, but not these values.
-            Deletions are left out, because a compaction removes them.
+        fingerprint, previous_fingerprint: Those of this revision and the one before it. See `core.etcd.fingerprint`.
     """
 
     revision: int
     events: bytes
     lease_ids: tuple[int, ...]
-    fingerprint: int = 0
-    previous_fingerprint: int = 0
+    fingerprint: int = UNKNOWN_FINGERPRINT
+    previous_fingerprint: int = UNKNOWN_FINGERPRINT
 
 
 @contextmanager
@@ -119,7 +117,7 @@ class HistoryReader:
 
     async def watch(self, cluster_id: int, after_revision: int) -> AsyncGenerator[Change, None]:
         """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded."""
-        previous_fingerprint = 0
+        previous_fingerprint = UNKNOWN_FINGERPRINT
         # Some releases omit deletions if a watch starts at the compacted revision (etcd-io/etcd#18089 and #19179).
         async with aclosing(self._watch_revisions(cluster_id, after_revision)) as revisions:
             async for events in revisions:
@@ -163,11 +161,8 @@ def _check_response(response: Any, cluster_id: int) -> None:
 
 
 def _fingerprint(events: Sequence[Any]) -> int:
-    fingerprint = 0
-    for event in events:
-        if event.type == rpc.Event.PUT:
-            fingerprint = zlib.crc32(event.kv.SerializeToString(), fingerprint)
-    return fingerprint
+    puts = [event.kv.SerializeToString() for event in events if event.type == rpc.Event.PUT]
+    return fingerprint_of(puts, [event.kv.key for event in events if event.type == rpc.Event.DELETE])
 
 
 def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: int) -> Change:

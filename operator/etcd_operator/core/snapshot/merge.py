@@ -11,7 +11,6 @@ The result depends only on the input. Memory holds a digest of each key and the 
 
 import hashlib
 import struct
-import zlib
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ from functools import partial
 from typing import BinaryIO, Final, NamedTuple
 
 from etcd_operator.core.etcd.auth import decode_owner_role
+from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.protobuf import DamagedError, decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import BUCKET_HEADER, META_PAGES, Database, Entry
@@ -281,24 +281,22 @@ class MergeWriter:
 def read_last_revision(snapshot: BinaryIO) -> tuple[int, int]:
     """Return the revision at which etcd would start on the snapshot, and its fingerprint. Only its pages are read.
 
-    The fingerprint is the CRC-32 of the encoded key-value pairs that the revision has put.
-
     Raises:
         InvalidSnapshotError: The snapshot is damaged.
     """
     # Old releases remove a deletion at the compacted revision, even if it is the last write. An empty etcd is at 1.
     revision = max(read_settings(snapshot).compacted_revision, 1)
-    database, puts = Database(snapshot), list[Entry]()
+    database, writes = Database(snapshot), list[Write]()
     for entry in _key_entries(database, reverse=True):
         if main_revision(entry.key) < revision:
             break
         revision = main_revision(entry.key)
-        if len(entry.key) == REVISION_BYTES:
-            puts.append(entry)
-    fingerprint = 0
-    for entry in reversed(puts):
-        fingerprint = zlib.crc32(database.read_value(entry), fingerprint)
-    return revision, fingerprint
+        # A watch does not deliver the empty entry that a revision bump leaves.
+        if encoded := database.read_value(entry):
+            writes.append(_parse_entry(entry.key, encoded))
+    writes.reverse()
+    puts = [write.encoded for write in writes if write.version]
+    return revision, fingerprint_of(puts, [write.key for write in writes if not write.version])
 
 
 def _digest(key: bytes) -> bytes:

@@ -21,6 +21,7 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.api.cluster.spec import SUPPORTED_MINORS
+from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.continuous.segments import from_milliseconds
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.protobuf import decode_fields, encode_fields
@@ -228,6 +229,33 @@ async def test_segment_of_another_history_is_refused(replay: Replay, index: int,
     message = await replay.refusal(21)
     assert "has another history" in message
     assert f"point is revision {first - 1}." in message
+
+
+@pytest.mark.parametrize("is_in_base", [False, True])
+async def test_histories_are_not_joined_after_different_deletions(replay: Replay, is_in_base: bool) -> None:
+    own, other = replay.history, History()
+    for history in (own, other):
+        history.write({b"first": b"", b"second": b""})
+    await own.save_base(replay.store)
+    await own.save_segment(replay.store, 3, own.write({b"first": None}))
+    if is_in_base:
+        await replay.store.delete(manifest_name(BASE))
+        await own.save_base(replay.store)
+    other.write({b"second": None})
+    await other.save_segment(replay.store, 4, other.write({b"third": b""}))
+    assert "has another history" in await replay.refusal(4)
+
+
+async def test_base_whose_last_deletion_was_compacted_away_does_not_continue_with_a_put(replay: Replay) -> None:
+    own, other = replay.history, History()
+    for history in (own, other):
+        history.write({b"kept": b"", b"deleted": b""})
+    own.write({b"deleted": None})
+    entries = {revision_name(2): own.entries(2)[revision_name(2)]}
+    await own.save_base(replay.store, {b"key": entries, b"meta": {b"finishedCompactRev": revision_name(3)}})
+    other.write({b"put": b""})
+    await other.save_segment(replay.store, 4, other.write({b"later": b""}))
+    assert "has another history" in await replay.refusal(4)
 
 
 @pytest.mark.parametrize("value", [b"put", None])

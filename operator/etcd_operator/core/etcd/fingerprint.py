@@ -1,0 +1,35 @@
+"""Tells apart the writes that two histories have at one revision.
+
+Rolled-back volumes keep the cluster ID and reuse revisions. A *fingerprint* is a 32-bit checksum of a revision's
+writes. It is the same whether they come from a watch or from a snapshot.
+
+In old etcd releases, a compaction removes the deletions at the compacted revision, and a watch that starts there omits
+them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put. Of those, only the
+last one counts, because a compaction that is in progress can have removed the others.
+"""
+
+import zlib
+from collections.abc import Sequence
+from typing import Final
+
+#: The fingerprint of a revision of which no write is left. It had no put, because a compaction keeps those.
+UNKNOWN_FINGERPRINT: Final = 0
+#: This bit is set if the revision has a put.
+_PUT_BIT: Final = 1
+
+
+def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes]) -> int:
+    """Return the fingerprint of a revision. `puts` are encoded KeyValue messages. The order of the writes matters."""
+    if not puts:
+        return zlib.crc32(deleted_keys[-1]) & ~_PUT_BIT if deleted_keys else UNKNOWN_FINGERPRINT
+    checksum = 0
+    for put in puts:
+        checksum = zlib.crc32(put, checksum)
+    return checksum | _PUT_BIT
+
+
+def can_be_same_revision(first: int, second: int) -> bool:
+    """Return whether two fingerprints can stand for the same writes."""
+    if UNKNOWN_FINGERPRINT in (first, second):
+        return not (first | second) & _PUT_BIT
+    return first == second
