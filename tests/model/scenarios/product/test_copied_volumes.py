@@ -1,14 +1,11 @@
 """Volumes that were copied or rolled back keep their etcd cluster ID, although their data has another history."""
 
-import copy
 import re
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
-from etcd_operator.core.etcd.model import hex_id
 from model.scenarios.builders_schedule import (
     CLUSTER,
     FROM_SCHEDULE,
@@ -29,20 +26,10 @@ from model.simulator.product.simulation import Simulation
 # --- A copy in another Kubernetes cluster
 
 
-def move_volumes(world: Simulation) -> None:
-    """Make this look like another Kubernetes cluster with a copy of the same objects and volumes."""
-    root_ca = world.store.get("ConfigMap", ROOT_CA_CONFIG_MAP)
-    assert root_ca is not None
-    world.store.remove(root_ca)
-    namespace = root_ca["metadata"]["namespace"]
-    world.store.create({"kind": "ConfigMap", "metadata": {"name": ROOT_CA_CONFIG_MAP, "namespace": namespace}})
-    world.operator.restart()
-
-
 def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation) -> None:
     start(world, keep_last=1)
     original = last_backup(world).name
-    move_volumes(world)
+    world.faults.move_volumes()
     run_schedule(world, 3)
     assert is_paused(world)
     assert "copies of the same volumes" in message(world)
@@ -58,7 +45,7 @@ def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulat
 
 def test_copy_of_the_volumes_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
     start(world, **RECORDING)
-    move_volumes(world)
+    world.faults.move_volumes()
     world.run(10, seconds=3)
     recorded = world.bucket.segment_names()
     world.user.fill("a", 10)
@@ -71,7 +58,7 @@ def test_copy_of_the_volumes_does_not_record_into_the_timeline_of_the_original(w
 def test_copy_whose_backups_hang_expires_nothing(world: Simulation) -> None:
     start(world, keep_last=1)
     original = last_backup(world).name
-    move_volumes(world)
+    world.faults.move_volumes()
     world.jobs.are_backups_slow = True
     world.wait_for_scheduled_backups(3)
     world.jobs.are_backups_slow = False
@@ -85,7 +72,7 @@ def test_restore_in_a_copy_expires_nothing_of_the_original(world: Simulation) ->
     world.user.fill("a", 20)
     run_schedule(world)
     original = last_backup(world).name
-    move_volumes(world)
+    world.faults.move_volumes()
     assert restore(world, {"backupRef": {"name": earlier}}) == "Completed"
     run_schedule(world, 3)
     assert original in world.bucket.backups
@@ -94,30 +81,9 @@ def test_restore_in_a_copy_expires_nothing_of_the_original(world: Simulation) ->
 # --- A rollback in place
 
 
-def snapshot_volumes(world: Simulation) -> Callable[[], None]:
-    """Return a function that kills the members, and returns their volumes to the present state."""
-    volumes = [world.kubernetes.nodes.volumes[claim["spec"]["volumeName"]] for claim in world.claims("a")]
-    snapshots = [copy.deepcopy(volume.directories) for volume in volumes]
-    leader = world.leader("a")
-    assert leader is not None
-    data = copy.deepcopy(leader.data)
-    history = copy.deepcopy(world.etcd.history[data.cluster_id])
-
-    def roll_back() -> None:
-        world.faults.cut_power("a", damaged=())
-        for volume, snapshot in zip(volumes, snapshots, strict=True):
-            volume.directories = copy.deepcopy(snapshot)
-        # The checks of each step would blame the operator for the loss.
-        world.etcd.history[data.cluster_id] = history
-        world.ledger.give_up(world.ledger.of_cluster["a"] - data.keys)
-        del world.timelines.by_id[hex_id(data.cluster_id)].log[data.commit :]
-
-    return roll_back
-
-
-def back_up_later_writes(world: Simulation) -> tuple[str, Callable[[], None]]:
+def back_up_later_writes(world: Simulation) -> tuple[str, Callable[[], object]]:
     """Return a scheduled backup with 20 new keys, and a function that rolls the volumes back to before them."""
-    roll_back = snapshot_volumes(world)
+    roll_back = world.faults.snapshot_volumes("a")
     world.user.fill("a", 20)
     run_schedule(world)
     return last_backup(world).name, roll_back
@@ -281,11 +247,10 @@ def test_second_rollback_needs_its_own_acceptance(world: Simulation) -> None:
 @pytest.mark.parametrize("is_operator_down", [False, True])
 def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, is_operator_down: bool) -> None:
     start(world, keep_last=1, **RECORDING)
-    held, roll_back = last_backup(world).name, snapshot_volumes(world)
+    held, roll_back = last_backup(world).name, world.faults.snapshot_volumes("a")
     world.user.fill("a", 20)
     world.run(10, seconds=3)
-    keys, timeline = world.keys("a"), world.timelines.by_id[last_backup(world).cluster_id]
-    recorded_log = list(timeline.log)
+    keys = world.keys("a")
     if is_operator_down:
         world.faults.stop_operator()
     roll_back()
@@ -293,7 +258,6 @@ def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, 
     world.run(10, seconds=3)
     world.faults.repair_operator()
     assert_held(world, held)
-    timeline.log[: len(recorded_log)] = recorded_log  # The check of a replay knows one history for each cluster ID.
     assert restore(world, printed_source(world)) == "Completed"
     run_schedule(world, 2)
     assert (world.keys("a"), is_paused(world)) == (keys, False)
@@ -304,7 +268,7 @@ def lose_recorded_writes(world: Simulation, **fields: Any) -> str:
     start(world, keep_last=1, **RECORDING, **fields)
     held = last_backup(world).name
     world.user.fill("a", 5)
-    roll_back = snapshot_volumes(world)
+    roll_back = world.faults.snapshot_volumes("a")
     world.user.fill("a", 50)
     world.run(10, seconds=3)
     roll_back()
@@ -346,7 +310,7 @@ def test_restore_of_the_base_alone_does_not_release_the_lost_recorded_writes(wor
 
 def test_restore_of_a_lost_manual_backup_ends_the_pause(world: Simulation) -> None:
     start(world, keep_last=1)
-    roll_back = snapshot_volumes(world)
+    roll_back = world.faults.snapshot_volumes("a")
     world.user.fill("a", 20)
     world.user.back_up("a-manual")
     world.settle()
@@ -373,7 +337,7 @@ def test_recording_continues_after_an_accepted_rollback(world: Simulation) -> No
 
 def test_rollback_that_keeps_all_backed_up_writes_holds_nothing(world: Simulation) -> None:
     start(world, keep_last=1)
-    roll_back = snapshot_volumes(world)
+    roll_back = world.faults.snapshot_volumes("a")
     world.user.fill("a", 20)
     roll_back()
     overtake(world)

@@ -1,8 +1,11 @@
 """What goes wrong in the `ProductWorld` without anybody asking for it."""
 
-from collections.abc import Iterable
+import copy
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 
+from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
+from etcd_operator.core.etcd.model import hex_id
 from model.simulator.etcd import Data
 from model.simulator.product.world import CLUSTERS, TENANTS, ProductWorld, cluster_of
 
@@ -72,6 +75,43 @@ class Faults:
             self._stop(process.name)
         for pod in damaged:
             self.corrupt(pod)
+
+    def snapshot_volumes(self, cluster: str) -> Callable[[], frozenset[str]]:
+        """Return a function that kills the members, reverts their volumes to now, and returns the lost keys."""
+        world = self._world
+        volumes = [volume for claim in world.claims(cluster) if (volume := world.volume_of(claim))]
+        snapshots = [copy.deepcopy(volume.directories) for volume in volumes]
+        leader = world.leader(cluster)
+        assert leader is not None
+        data = copy.deepcopy(leader.data)
+        history = copy.deepcopy(world.etcd.history[data.cluster_id])
+
+        def roll_back() -> frozenset[str]:
+            self.cut_power(cluster, damaged=())
+            for volume, snapshot in zip(volumes, snapshots, strict=True):
+                volume.directories = copy.deepcopy(snapshot)
+            # The checks of each step would blame the operator for the loss.
+            world.etcd.history[data.cluster_id] = history
+            lost = frozenset(world.ledger.of_cluster[cluster] - data.keys)
+            world.ledger.give_up(lost)
+            world.ledger.rolled_back_keys |= lost
+            timeline = world.timelines.by_id[hex_id(data.cluster_id)]
+            timeline.rolled_back_logs.append(timeline.log)
+            timeline.log = timeline.log[: data.commit]
+            return lost
+
+        return roll_back
+
+    def move_volumes(self) -> None:
+        """Make this look like another Kubernetes cluster with a copy of the same objects and volumes."""
+        world = self._world
+        metadata = {"name": ROOT_CA_CONFIG_MAP, "namespace": world.operator.context.settings.lease_namespace}
+        if root_ca := world.store.get("ConfigMap", ROOT_CA_CONFIG_MAP):
+            world.store.remove(root_ca)
+        world.store.create({"kind": "ConfigMap", "metadata": metadata})
+        world.operator.restart()
+        for timeline in world.timelines.by_id.values():
+            timeline.is_moved |= timeline.site == world.site
 
     def wipe(self, pod: str) -> None:
         self._stop(pod)

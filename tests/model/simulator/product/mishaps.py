@@ -1,5 +1,6 @@
 """The faults, mistakes and actions of other tools that a random history puts between and into its operations."""
 
+import copy
 from datetime import timedelta
 from typing import get_args
 
@@ -210,6 +211,44 @@ def _lose_stored_objects(scene: Scene) -> None:
     bucket.lose(*scene.random.choice(choices))
 
 
+def _roll_back_volumes(scene: Scene) -> None:
+    """Lose some writes, which the store may have. Clients then write past the lost revisions."""
+    world, cluster = scene.world, scene.cluster
+    have_stored_data(scene)
+    if not world.leader(cluster):
+        return
+    directories = _data_directories(scene)
+    roll_back = world.faults.snapshot_volumes(cluster)
+    world.user.fill(cluster, 30)
+    world.run(5, seconds=3)
+    world.wait_for_scheduled_backups(scene.random.choice([0, 1, 1]))
+    if _data_directories(scene) != directories:
+        return  # The claims' annotations and the cluster's record would have to be rolled back too.
+    lost = roll_back()
+    world.faults.repair_operator()
+    world.recorders.hang = False
+    world.run(10)
+    leader = world.leader(cluster)
+    for raw in scene.objects("EtcdBackup"):
+        stored = world.bucket.backups.get(raw["metadata"]["name"])
+        if leader and stored and raw.get("status", {}).get("revision", 0) > leader.data.revision:
+            world.ledger.visibly_rolled_back_keys |= lost & stored.keys
+    world.user.fill(cluster, scene.random.choice([0, 60]))
+    world.wait_for_scheduled_backups(scene.random.choice([0, 3]))
+
+
+def _data_directories(scene: Scene) -> list[tuple[int, int, object]]:
+    """Return what identifies each data directory of the cluster, and its member list."""
+    directories = (data for claim in scene.world.claims(scene.cluster) for data in scene.world.data_of(claim))
+    return [(data.cluster_id, data.member_id, copy.deepcopy(data.membership)) for data in directories]
+
+
+def _move_volumes(scene: Scene) -> None:
+    have_stored_data(scene)
+    scene.world.faults.move_volumes()
+    scene.world.wait_for_scheduled_backups(scene.random.choice([0, 2]))
+
+
 def _run_other_site(scene: Scene, source: Manifest | None) -> None:
     """Let the same manifests write to the store from another Kubernetes cluster, at most until the faults end."""
     world = scene.world
@@ -283,6 +322,8 @@ def _lose_all_objects_after_a_restore(scene: Scene) -> None:
 #: What tests the selection of the latest point. A history adds these more often than other mishaps.
 DISASTERS: dict[str, Action] = {
     "objects vanish from the store": _lose_stored_objects,
+    "the volumes are rolled back": _roll_back_volumes,
+    "the volumes move to another Kubernetes cluster": _move_volumes,
     "a drill writes to the store": _drill,
     "a second cluster writes to the store": _add_second_writer,
     "all Kubernetes objects are lost": _lose_all_objects,

@@ -273,6 +273,9 @@ class Promises:
             return
         backup = KubeObject(self._world.store.get("EtcdBackup", name) or {})
         require(6, SCHEDULE_LABEL in backup.labels, f"nobody asked to delete the stored backup {name}")
+        others = (other.keys for other in self._world.bucket.backups.values() if other is not deleted)
+        lost = (deleted.keys & self._ledger.visibly_rolled_back_keys).difference(*others)
+        require(6, not lost, f"{name} expired with the last copy of {_some(lost)}, which a rollback has lost")
         if len(deleted.keys) * MIN_KEY_FRACTION < 10:
             return
         successors = [other for other in self._world.bucket.history if _can_replace(other, deleted)]
@@ -391,7 +394,7 @@ class Promises:
     def _check_replay(self, backup: str, result: Backup) -> None:
         point = self._world.timelines.point_of(result.cluster_id, result.revision)
         if point and result.revision > self._world.bucket.backups[backup].manifest.revision:
-            require(1, result.keys == point.timeline.keys_at(result.revision), f"the replay of {backup} is not exact")
+            require(1, point.timeline.has_had(result.keys, result.revision), f"the replay of {backup} is not exact")
         for time in self._target_times[backup, result.revision]:
             self._check_replay_to(time, result.cluster_id, result.keys)
 
@@ -402,7 +405,7 @@ class Promises:
         require(1, not later, f"the replay to {time} has the later {_some(later)}")
         tolerance = timedelta(milliseconds=MAX_DELAY_MS)
         missing = {key for key, at in written_at.items() if at < time - tolerance and key not in keys}
-        lost = missing - self._ledger.wiped_keys
+        lost = missing - self._ledger.wiped_keys - self._ledger.rolled_back_keys
         require(1, not lost, f"the replay to {time} lacks {_some(lost)}")
 
     def _check_ready_cluster(self, raw: Manifest) -> None:

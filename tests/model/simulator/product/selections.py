@@ -3,6 +3,8 @@
 1. A restore to the latest has every write that the store still has of the current timeline. Otherwise it refuses, and
    names the candidates.
 2. Ordinary use causes no refusal. That includes restores of the cluster's own backups, rollbacks and recoveries.
+
+Both assume that a revision of a timeline has one meaning. They are not checked once volumes were rolled back.
 """
 
 import re
@@ -48,12 +50,18 @@ class SelectionCheck:
         has_started = self._live_id == "" or self._live_id in self._world.timelines.by_id
         return not query.name and query.target == Target() and query.cluster.cluster_id == self._live_id and has_started
 
+    @property
+    def _has_reused_revisions(self) -> bool:
+        return any(timeline.rolled_back_logs for timeline in self._timelines)
+
     # --- Invariant 1
 
     def find_lost_writes(self) -> str:
         """Return how the selection of the latest point loses writes unnoticed, or ""."""
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
+            return ""
+        if self._has_reused_revisions:
             return ""
         switched = self._unstarted_switch(current)
         if self._selected.refusal:
@@ -180,7 +188,9 @@ class SelectionCheck:
     def find_needless_refusal(self) -> str:
         """Return the refusal if nothing out of the ordinary has happened, or ""."""
         query, message = self._selected.query, self._selected.refusal
-        if not message or self._world.bucket.has_lost_objects:
+        if not message or self._world.bucket.has_lost_objects or self._has_reused_revisions:
+            return ""
+        if "copies of the same volumes" in message and any(timeline.is_moved for timeline in self._timelines):
             return ""
         if query.name and query.target.revision:
             point = self._point_of(query.name, query.target.revision)

@@ -4,7 +4,7 @@ Nothing here calls `restore_history` or `core.catalog`, so a fault in either can
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -30,6 +30,8 @@ class Timeline:
         chosen_at: When the user preferred it to all other histories, having seen them.
         parent_revision, start_revision: The revision of its first data before and after the revision bump, or 0.
         log: The committed entries. The first one has the revision `revision_offset + 1`.
+        rolled_back_logs: The `log` before each rollback of the volumes.
+        is_moved: A copy of its volumes has continued it in what looks like another Kubernetes cluster.
     """
 
     cluster_id: str
@@ -46,12 +48,21 @@ class Timeline:
     parent_revision: int
     start_revision: int
     log: list[tuple[int, str]] = field(default_factory=list, repr=False)
+    rolled_back_logs: list[list[tuple[int, str]]] = field(default_factory=list, repr=False)
+    is_moved: bool = False
 
     def __repr__(self) -> str:
         return f"timeline {self.cluster_id} of {self.cluster} in site {self.site}"
 
     def keys_at(self, revision: int) -> frozenset[str]:
-        return frozenset(entry.removeprefix("put ") for entry in live_puts(self.log[: revision - self.revision_offset]))
+        return self._keys_in(self.log, revision)
+
+    def has_had(self, keys: Set[str], revision: int) -> bool:
+        """Whether these were exactly its keys at the revision, before or after a rollback of the volumes."""
+        return any(keys == self._keys_in(log, revision) for log in (self.log, *self.rolled_back_logs))
+
+    def _keys_in(self, log: list[tuple[int, str]], revision: int) -> frozenset[str]:
+        return frozenset(entry.removeprefix("put ") for entry in live_puts(log[: revision - self.revision_offset]))
 
     def ancestry(self) -> Iterator[tuple["Timeline", float]]:
         """Yield this timeline and those that its data comes from, each with the last revision that it has of them."""

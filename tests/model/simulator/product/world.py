@@ -269,9 +269,11 @@ class ProductWorld:
         claims = self.store.all("PersistentVolumeClaim")
         return [claim for claim in claims if claim["metadata"]["name"].startswith(f"data-{cluster}-")]
 
+    def volume_of(self, claim: Manifest) -> Volume | None:
+        return self.kubernetes.nodes.volumes.get(claim["spec"].get("volumeName", ""))
+
     def data_of(self, claim: Manifest) -> list[Data]:
-        volume = self.kubernetes.nodes.volumes.get(claim["spec"].get("volumeName", ""), Volume())
-        return list(volume.directories.values())
+        return list((self.volume_of(claim) or Volume()).directories.values())
 
     def migration_helpers(self) -> list[Manifest]:
         return [pod for pod in self.store.all("Pod") if MIGRATION_LABEL in pod["metadata"].get("labels", {})]
