@@ -228,6 +228,31 @@ def test_deleting_the_namespace_of_a_migration_lifts_its_fence(world: Simulation
     assert not world.store.contents("ns-b")
 
 
+@pytest.mark.parametrize("phase", ["Copying", "Verifying"])
+def test_target_that_is_recreated_on_fenced_volumes_says_what_to_do(world: Simulation, phase: str) -> None:
+    fenced_migration(world)
+    check_status = world.queue.on_reconciled
+
+    def delete_target(key: Key) -> None:
+        check_status(key)
+        if world.phase("EtcdMigration", MIGRATION) == phase:
+            world.user.delete(CLUSTER, "b")
+
+    world.queue.on_reconciled = delete_target
+    world.run(60)
+    world.queue.on_reconciled = check_status
+    assert world.store.get(CLUSTER, "b") is None
+    world.user.apply_again(CLUSTER, "b")
+    world.settle()
+    assert world.phase("EtcdMigration", MIGRATION) == "Canceled"
+    assert "delete this EtcdCluster and its PersistentVolumeClaims" in world.status(CLUSTER, "b")["message"]
+
+    world.recreate_cluster("b")
+    world.user.confirm_cutover()
+    world.settle()
+    assert world.phase("EtcdMigration", MIGRATION) == "Completed"
+
+
 def certificate_copy(world: Simulation) -> dict[str, bytes]:
     return secret_data(world.store.get("Secret", "red-etcd-client") or {})
 

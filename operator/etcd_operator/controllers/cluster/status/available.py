@@ -31,8 +31,9 @@ from etcd_operator.core.problem import sentences
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
     "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
-    "If this cluster is the migration's target, it accepts writes when the EtcdMigration ends. If it is the source, "
-    "it keeps rejecting writes after a successful migration."
+    "Run 'kubectl get etcdmigrations -A'. While the migration is in progress, wait for it. Once it has ended, the "
+    "fence stays. If the clients use the other etcd, and you no longer need this data, delete this EtcdCluster and "
+    "its PersistentVolumeClaims."
 )
 _STALE_FENCE_MESSAGE = (
     "The restored data contains a fence, which is an alarm that a migration raised to block writes. The "
