@@ -9,6 +9,7 @@ from collections.abc import Iterable, Set
 from datetime import datetime, timedelta
 
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS
+from etcd_operator.agent.continuous.recorder import LIST_SECONDS
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import SCHEDULE_LABEL
@@ -374,6 +375,8 @@ class Promises:
         windows = [window for window in raw["status"].get("restoreWindows", ()) if "end" not in window]
         if raw["spec"]["continuous"]["enabled"] and raw["status"]["phase"] == "Active":
             require(2, windows, f"{name} is Ready, but has no open window")
+        if bucket.last_loss_at and self._world.now - bucket.last_loss_at < timedelta(seconds=LIST_SECONDS):
+            return  # The status shows a deletion from the store within that time (docs/content/reference/backups.md).
         recording = Recording().with_files(
             file.removeprefix(f"{segment_folder(name)}/") for file in bucket.segment_names()
         )
