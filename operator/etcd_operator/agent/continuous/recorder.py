@@ -204,12 +204,11 @@ class Recorder:
 
     def _cutter_for(self, timeline: str, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter that continues the timeline, for which etcd has these revisions. Raises `EtcdError`."""
-        assert self._recording is not None
         if cluster_id_of(timeline) in self._foreign_ids:
             cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record, change the store's prefix or path")
         if self._cutter is None or self._cutter.timeline != timeline:
-            recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
+            recording = self._recording_with_pending()
             # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
             # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
@@ -228,6 +227,10 @@ class Recorder:
             self._skip_to(revision)
         return self._cutter
 
+    def _recording_with_pending(self) -> Recording:
+        assert self._recording is not None
+        return self._recording.with_spans(upload.segment.span for upload in self._pending)
+
     def _is_lost(self, cutter: Cutter) -> bool:
         """Whether etcd is known to have lost the last recorded revision."""
         last = cluster_id_of(cutter.timeline), cutter.last_revision
@@ -237,9 +240,8 @@ class Recorder:
         """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
         if self._is_lost(cutter):
             return
-        assert self._recording is not None
-        recording = self._recording.with_spans(upload.segment.span for upload in self._pending)
-        until_ms = max(span.until_ms for span in (cutter.idle_span, *recording.of_timeline(cutter.timeline)))
+        spans = self._recording_with_pending().of_timeline(cutter.timeline)
+        until_ms = max(span.until_ms for span in (cutter.idle_span, *spans))
         time = from_milliseconds(until_ms or self._now_ms())
         lost = LostRevision(cluster_id=cluster_id_of(cutter.timeline), revision=cutter.last_revision, time=time)
         self._lost_entries.add(lost.entry)
