@@ -7,7 +7,7 @@ from etcd_operator.core.kube.views import KubeObject
 
 _VERBS = (
     "set|change|run|stop|delete|remove|restore|revert|add|raise|reduce|correct|create|recreate|rename|move|migrate|use"
-    "|choose"
+    "|choose|give"
 )
 #: A sentence or a clause that tells the user to change something.
 _NEXT_STEP = re.compile(rf"(?:^|[.,;] (?:and |or |then )?)(?:{_VERBS})\b", re.IGNORECASE | re.MULTILINE)
