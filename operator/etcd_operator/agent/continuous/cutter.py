@@ -16,7 +16,7 @@ from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import TAG_CHARS, Segment, Span
-from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision
+from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision, has_put
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
 #: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
@@ -24,6 +24,8 @@ MAX_SEGMENT_BYTES: Final = 8 * 2**20
 MAX_DELAY_MS: Final = 5000
 #: A tag begins with this many characters that identify its key.
 _KEY_ID_CHARS: Final = 4
+#: A tag ends with one of these, because a compaction can remove a revision without a put, but no other.
+_PUT_MARK, _DELETION_MARK = "1", "0"
 
 
 class Cutter:
@@ -85,12 +87,14 @@ class Cutter:
 
     def is_next(self, change: Change) -> bool:
         """Whether the change continues the history that has been added."""
-        previous = change.previous_fingerprint
-        if self._last_fingerprint is None:
-            has_same_history = previous == UNKNOWN_FINGERPRINT or self._stored_tag in ("", self._tag_of(previous))
-        else:
-            has_same_history = can_be_same_revision(self._last_fingerprint, previous)
-        return has_same_history and change.revision == self.last_revision + 1
+        return change.revision == self.last_revision + 1 and self._can_end_with(change.previous_fingerprint)
+
+    def _can_end_with(self, fingerprint: int) -> bool:
+        if self._last_fingerprint is not None:
+            return can_be_same_revision(self._last_fingerprint, fingerprint)
+        if fingerprint == UNKNOWN_FINGERPRINT:
+            return not self._stored_tag.endswith(_PUT_MARK)
+        return self._stored_tag in ("", self._tag_of(fingerprint))
 
     def add(self, record: Record) -> None:
         """Append the next revision."""
@@ -140,7 +144,8 @@ class Cutter:
         )
 
     def _tag_of(self, fingerprint: int) -> str:
-        return (self._key_id + self._hash(str(fingerprint)))[:TAG_CHARS]
+        hashes = self._key_id + self._hash(str(fingerprint))
+        return hashes[: TAG_CHARS - 1] + (_PUT_MARK if has_put(fingerprint) else _DELETION_MARK)
 
     def _hash(self, text: str) -> str:
         return hmac.digest(self._tag_key.encode(), text.encode(), "sha256").hex()

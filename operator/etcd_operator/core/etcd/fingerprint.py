@@ -28,8 +28,12 @@ def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes]) -> int:
     return checksum | _PUT_BIT
 
 
+def has_put(fingerprint: int) -> bool:
+    return bool(fingerprint & _PUT_BIT)
+
+
 def can_be_same_revision(first: int, second: int) -> bool:
     """Return whether two fingerprints can stand for the same writes."""
     if UNKNOWN_FINGERPRINT in (first, second):
-        return not (first | second) & _PUT_BIT
+        return not has_put(first) and not has_put(second)
     return first == second

@@ -1,5 +1,6 @@
 """Whatever the timing of writes, confirmations and outages, a segment never misstates the revision at a time."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -8,6 +9,7 @@ from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, MAX_SEGMENT_BYTE
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Recording, Segment
+from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, fingerprint_of
 
 START_MS = 1_700_000_000_000
 
@@ -94,3 +96,18 @@ def test_first_confirmation_is_stored_at_once_after_catching_up() -> None:
     history.write()
     history.confirm()
     assert [(span.last_revision, span.until_ms) for span in history.recording.spans] == [(3, 0), (3, START_MS)]
+
+
+@pytest.mark.parametrize("is_new_recorder", [False, True])
+@pytest.mark.parametrize("is_put", [False, True])
+def test_only_a_deletion_can_have_been_compacted_away(is_new_recorder: bool, is_put: bool) -> None:
+    history = History()
+    cutter, fingerprint = history.cutter, fingerprint_of([b"put"] * is_put, [b"key"])
+    change = Change(revision=2, events=b"", lease_ids=(), fingerprint=fingerprint)
+    cutter.add(Record(change=change, arrived_ms=START_MS, lease_ttls={}))
+    cutter.flush(START_MS)
+    if is_new_recorder:
+        tag = history.recording.last_tag("ns.1")
+        cutter = Cutter("ns.1", 2, interval_ms=10_000, recipients=(), emit=print, last_tag=tag)
+    following = Change(revision=3, events=b"", lease_ids=(), previous_fingerprint=UNKNOWN_FINGERPRINT)
+    assert cutter.is_next(following) is not is_put
