@@ -731,7 +731,8 @@ spec:
                 heldBackups:
                   description: Backups whose data the cluster may lack, because most keys were deleted, or because
                     they belong to another history in the store. They need not have an EtcdBackup. The best one
-                    or two are listed for each etcd cluster ID. While this is set, no backup expires.
+                    or two are listed for each etcd cluster ID, and the last one before each rollback of the volumes.
+                    While this is set, no backup expires.
                   type: array
                   maxItems: 8
                   x-kubernetes-list-type: atomic

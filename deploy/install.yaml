@@ -2365,7 +2365,8 @@ spec:
               heldBackups:
                 description: Backups whose data the cluster may lack, because most keys were deleted, or because
                   they belong to another history in the store. They need not have an EtcdBackup. The best one or
-                  two are listed for each etcd cluster ID. While this is set, no backup expires.
+                  two are listed for each etcd cluster ID, and the last one before each rollback of the volumes.
+                  While this is set, no backup expires.
                 items:
                   description: A backup of the schedule's EtcdCluster.
                   properties:

@@ -163,8 +163,8 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """Most recent backup of the schedule that completed, passed verification, and is not known to be missing."""
     held_backups: Annotated[tuple[BackupSummary, ...], Truncated(8), Field(json_schema_extra=ATOMIC)] | None = None
     """Backups whose data the cluster may lack, because most keys were deleted, or because they belong to another
-    history in the store. They need not have an EtcdBackup. The best one or two are listed for each etcd cluster ID.
-    While this is set, no backup expires.
+    history in the store. They need not have an EtcdBackup. The best one or two are listed for each etcd cluster ID,
+    and the last one before each rollback of the volumes. While this is set, no backup expires.
     """
     restore_windows: (
         Annotated[tuple[RestoreWindow, ...], Truncated(MAX_RESTORE_WINDOWS), Field(json_schema_extra=ATOMIC)] | None

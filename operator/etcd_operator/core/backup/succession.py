@@ -6,9 +6,10 @@ without key ages cannot rule that out. The earlier backups are then *held*: rete
 backup by default. The user ends this by accepting a later backup, which the comparison then starts from.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import pairwise
 
 from etcd_operator.core.backup.key_ages import RANKS, KeyAges
 from etcd_operator.core.backup.restore_history import (
@@ -127,7 +128,8 @@ class Contents:
 class Succession:
     """The result of comparing a series of backups."""
 
-    #: The best of the held backups for each etcd cluster ID, oldest first. Empty if no backup is held.
+    #: The best of the held backups for each etcd cluster ID, and the last one before each rollback of the volumes.
+    #: The oldest is first. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
@@ -170,9 +172,11 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
         references.add(largest.name)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
-    held = _find_held(series, related_ids)
+    rolled_back = find_rolled_back(series)
+    held = _find_held(series, related_ids, rolled_back)
     # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
     best = {*_best_by_cluster_id(held, deficient), *_best_by_cluster_id(held, deficient | unchecked)}
+    best.update(backup for backup in _last_before_rollbacks(series) if backup.name in rolled_back)
     return Succession(
         held=tuple(backup for backup in held if backup in best),
         deficient=deficient | unchecked,
@@ -227,7 +231,7 @@ def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
     return frozenset(related)
 
 
-def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[Contents]:
+def _find_held(series: Sequence[Contents], related_ids: frozenset[str], rolled_back: set[str]) -> list[Contents]:
     """Return the backups whose data the last one may lack, oldest first.
 
     A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
@@ -236,7 +240,6 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str]) -> list[
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
     held, smallest_later, smallest_since_restore = [], latest, latest
-    rolled_back = find_rolled_back(series)
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
@@ -264,6 +267,15 @@ def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
         elif backup.is_confirmed and not backup.is_corrupt:
             lowest_later[backup.cluster_id] = min(later or backup, backup, key=_revision)
     return names
+
+
+def _last_before_rollbacks(series: Sequence[Contents]) -> Iterator[Contents]:
+    """Yield the backups that no later one can stand in for, however many keys it has."""
+    losses = lost_revisions({entry for backup in series for entry in backup.history})
+    for backup, following in pairwise(series):
+        has_loss_between = any(backup.precedes(lost) and not following.precedes(lost) for lost in losses)
+        if has_loss_between or backup.is_ahead_of(following):
+            yield backup
 
 
 def _was_restored(lost: LostRevision, later: Sequence[Contents], history: frozenset[str]) -> bool:

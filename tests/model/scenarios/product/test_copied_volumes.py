@@ -244,6 +244,28 @@ def test_second_rollback_needs_its_own_acceptance(world: Simulation) -> None:
         assert not is_paused(world)
 
 
+@pytest.mark.parametrize("second_loss", ["rollback", "deletion of all keys"])
+def test_lost_writes_are_offered_and_kept_after_a_second_loss(world: Simulation, second_loss: str) -> None:
+    start(world, keep_last=1)
+    first, roll_back = back_up_later_writes(world)
+    roll_back()
+    overtake(world)
+    world.settle()
+    second, roll_back = back_up_later_writes(world)
+    if second_loss == "rollback":
+        roll_back()
+        overtake(world)
+    else:
+        world.user.delete_all_keys("a")
+    run_schedule(world, 2)
+    offered, present = re.findall(r"--from (\S+)", message(world)), last_backup(world)
+
+    assert restore(world, {**FROM_SCHEDULE, "name": present.name, "revision": present.revision}) == "Completed"
+    run_schedule(world, 3)
+    assert {first, second} <= world.bucket.backups.keys()
+    assert (offered, is_paused(world)) == ([first, second], False)
+
+
 @pytest.mark.parametrize("is_operator_down", [False, True])
 def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, is_operator_down: bool) -> None:
     start(world, keep_last=1, **RECORDING)
