@@ -12,7 +12,13 @@ from typing import Any, NamedTuple, Self
 
 from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, former_cluster_ids, lost_revisions, site_ids
+from etcd_operator.core.backup.restore_history import (
+    ABANDONED_SUFFIX,
+    LostRevision,
+    former_cluster_ids,
+    lost_revisions,
+    site_ids,
+)
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import (
     HOLD_EXPLANATION,
@@ -26,7 +32,7 @@ from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timelin
 from etcd_operator.core.catalog.volume_copies import SiteBackups, VolumeCopies, recording_sites
 from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.continuous.segments import from_milliseconds, to_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest, find_windows
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
@@ -735,9 +741,25 @@ def _find_held(
 
 def _held_point(catalog: Catalog, backup: BackupManifest) -> Point:
     """Return the backup, with the later recorded writes if a rollback of the volumes has lost them."""
-    later = (lost.revision for lost in catalog.recorded_losses if _contents(backup).precedes(lost))
-    revision = max((backup.revision, *later))
-    return _point_at(catalog, backup, min(revision, catalog.reach(backup)))
+    revisions = [backup.revision]
+    for lost, name in _last_backup_by_loss(catalog, catalog.manifests).items():
+        if name == backup.name:
+            # If the recorder has missed the rollback, the lost revision is only that of a backup.
+            spans = catalog.recording.of_timeline(timeline_of_backup(backup))
+            time_ms = to_milliseconds(lost.time)
+            revisions += (span.last_revision for span in spans if span.since_ms <= time_ms <= span.until_ms)
+            revisions.append(lost.revision)
+    return _point_at(catalog, backup, min(max(revisions), catalog.reach(backup)))
+
+
+def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:
+    """Return the losses that these backups or a recorder have stored, each with the last backup before it, or ""."""
+    stored = lost_revisions({entry for backup in backups for entry in backup.history})
+    losses = {*stored, *catalog.recorded_losses}
+    if not losses:
+        return {}
+    newest_first = [_contents(base) for base in reversed(catalog.bases) if not base.safety_snapshot]
+    return {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
 
 
 def _since_acceptance(
@@ -760,18 +782,15 @@ def _series_of(catalog: Catalog, backups: Sequence[BackupManifest]) -> list[Cont
     A loss is omitted if the last backup before it is not among these. An earlier one would be blamed for it.
     """
     series = list(map(_contents, backups))
-    stored = lost_revisions({entry for backup in backups for entry in backup.history})
-    losses = {*stored, *catalog.recorded_losses}
-    if not losses:
+    last_names = _last_backup_by_loss(catalog, backups)
+    if not last_names:
         return series
     names = {backup.name for backup in backups}
-    newest_first = [_contents(base) for base in reversed(catalog.bases) if not base.safety_snapshot]
-    last_names = {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
-    relevant = {lost for lost in losses if last_names[lost] in names}
+    relevant = {lost for lost, name in last_names.items() if name in names}
 
     def history_of(contents: Contents) -> frozenset[str]:
         earlier = (lost.entry for lost in relevant if contents.started_at and lost.time < contents.started_at)
-        return contents.history.union(earlier).difference(lost.entry for lost in losses - relevant)
+        return contents.history.union(earlier).difference(lost.entry for lost in last_names.keys() - relevant)
 
     return [replace(contents, history=history_of(contents)) for contents in series]
 

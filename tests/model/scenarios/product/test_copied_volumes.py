@@ -285,6 +285,36 @@ def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, 
     assert (world.keys("a"), is_paused(world)) == (keys, False)
 
 
+def test_offer_has_the_recorded_writes_although_the_recorder_missed_the_rollback(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    held, roll_back = back_up_later_writes(world)
+    world.user.fill("a", 5)
+    world.run(10, seconds=3)
+    keys = world.keys("a")
+    world.recorders.hang = True
+    roll_back()
+    overtake(world)
+    world.faults.compact_behind_recorder("a")
+    assert_held(world, held)
+    assert restore(world, printed_source(world)) == "Completed"
+    run_schedule(world, 2)
+    assert (world.keys("a"), is_paused(world)) == (keys, False)
+
+
+def test_offer_for_deleted_keys_does_not_advance_to_a_later_rollback(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    keys = world.keys("a")
+    world.user.delete_all_keys("a")
+    run_schedule(world)
+    _, roll_back = back_up_later_writes(world)
+    world.run(10, seconds=3)
+    roll_back()
+    overtake(world)
+    run_schedule(world)
+    assert restore(world, printed_source(world)) == "Completed"
+    assert world.keys("a") == keys
+
+
 def lose_recorded_writes(world: Simulation, **fields: Any) -> str:
     """Roll back the writes since the last backup, and return its name. The next backup has a lower revision."""
     start(world, keep_last=1, **RECORDING, **fields)
