@@ -28,7 +28,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
-from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.clients.etcd.history import Change, HistoryReader
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
 from etcd_operator.core.backup.restore_history import (
     LostRevision,
@@ -277,11 +277,7 @@ class Recorder:
         try:
             async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
                 async for change in changes:
-                    if not cutter.is_next(change):
-                        if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
-                            self._mark_as_lost(cutter)
-                        cause = f"revision {change.revision} does not continue the recorded history"
-                        raise EtcdError(ErrorKind.COMPACTED, cause)
+                    self._check_continuity(cutter, change)
                     lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
                     if owners.revision < change.revision:
                         await asyncio.sleep(owners_due - time.monotonic())
@@ -295,6 +291,14 @@ class Recorder:
             if error.kind == ErrorKind.COMPACTED and (head := await reader.head())[0] == cluster_id:
                 self._skip_to(head[1])
             raise
+
+    def _check_continuity(self, cutter: Cutter, change: Change) -> None:
+        """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""
+        if cutter.is_next(change):
+            return
+        if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
+            self._mark_as_lost(cutter)
+        raise EtcdError(ErrorKind.COMPACTED, f"revision {change.revision} does not continue the recorded history")
 
     async def _lease_ttl(self, reader: HistoryReader, lease_id: int) -> int:
         if lease_id not in self._lease_ttls:
