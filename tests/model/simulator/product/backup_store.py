@@ -44,8 +44,8 @@ class ObjectStore:
         self.create_revisions: dict[str, int] = {}
         #: The objects that were ever lost or damaged.
         self._harmed: set[str] = set()
-        #: When something other than the product last deleted an object.
-        self.last_loss_at: datetime | None = None
+        #: The objects that something other than the product has deleted, and when it did.
+        self.lost_at: dict[str, datetime] = {}
         self._is_read_only = False
         #: The complete backups by name, and all that were ever complete.
         self.backups: dict[str, StoredBackup] = {}
@@ -156,7 +156,7 @@ class ObjectStore:
     def lose(self, *names: str) -> None:
         """Delete objects behind the product's back, as a lifecycle rule does."""
         self._harmed.update(names)
-        self.last_loss_at = self._clock()
+        self.lost_at |= dict.fromkeys(names, self._clock())
         for name in names:
             del self._objects[name]
             self.backups.pop(name.removesuffix(".json"), None)

@@ -19,6 +19,7 @@ from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
@@ -74,12 +75,25 @@ class SteppedRecorder(Recorder):
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
         for revision in range(cutter.last_revision + 1, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]
-            change = Change(revision=revision, events=entry.encode(), lease_ids=())
+            change = Change(
+                revision=revision,
+                events=entry.encode(),
+                lease_ids=(),
+                fingerprint=_fingerprint_at(data, revision),
+                previous_fingerprint=_fingerprint_at(data, revision - 1),
+            )
+            self._check_continuity(cutter, change)
             cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}, owners=owners))
         cutter.confirm(self._now_ms())
 
     async def _pause_after(self, error: StoreError) -> None:
         self._store_problem = str(error)
+
+
+def _fingerprint_at(data: Data, revision: int) -> int:
+    """Each entry counts as a deletion, because a simulated base has no fingerprint, and that matches any deletion."""
+    position = revision - data.revision_offset
+    return fingerprint_of([], [entry.encode() for _, entry in data.log[max(position - 1, 0) : position]])
 
 
 class Recorders:

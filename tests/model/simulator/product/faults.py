@@ -94,7 +94,7 @@ class Faults:
             world.etcd.history[data.cluster_id] = history
             lost = frozenset(world.ledger.of_cluster[cluster] - data.keys)
             world.ledger.give_up(lost)
-            world.ledger.rolled_back_keys |= lost
+            world.ledger.rolled_back_at |= dict.fromkeys(lost, world.now)
             timeline = world.timelines.by_id[hex_id(data.cluster_id)]
             timeline.rolled_back_logs.append(timeline.log)
             timeline.log = timeline.log[: data.commit]
@@ -111,7 +111,8 @@ class Faults:
         world.store.create({"kind": "ConfigMap", "metadata": metadata})
         world.operator.restart()
         for timeline in world.timelines.by_id.values():
-            timeline.is_moved |= timeline.site == world.site
+            if timeline.site == world.site:
+                timeline.moved_at = world.now
 
     def wipe(self, pod: str) -> None:
         self._stop(pod)

@@ -82,6 +82,7 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
     "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",
     "a cluster from a backup": lambda scene: scene.status.get("restore", {}).get("id") == "bootstrap",
+    "stored writes that a rollback has lost": lambda scene: any(scene.world.ledger.rolled_back_in.values()),
     "a completed migration": lambda scene: scene.names("EtcdMigration", "Completed"),
     "a canceled migration": lambda scene: scene.names("EtcdMigration", "Canceled"),
 }

@@ -38,9 +38,10 @@ class Ledger:
     written_to: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: The keys that a client has deleted.
     wiped_keys: set[str] = field(default_factory=set)
-    #: The keys that a rollback of the volumes has lost, and those of them whose loss the operator was able to see.
-    rolled_back_keys: set[str] = field(default_factory=set)
-    visibly_rolled_back_keys: set[str] = field(default_factory=set)
+    #: When a rollback of the volumes has lost a key.
+    rolled_back_at: dict[str, datetime] = field(default_factory=dict)
+    #: By the serial of a backup, those keys that it or a replay from it returns, if the product could see their loss.
+    rolled_back_in: defaultdict[int, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: The keys that were acknowledged, by etcd cluster ID.
     written_in: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     #: The keys that an EtcdCluster with this name must serve, and those that a tenant's API server must see.

@@ -1,6 +1,7 @@
 """The faults, mistakes and actions of other tools that a random history puts between and into its operations."""
 
 import copy
+from collections.abc import Set
 from datetime import timedelta
 from typing import get_args
 
@@ -10,6 +11,7 @@ from model.simulator.kubernetes import NODE_NAMES
 from model.simulator.operator import Fault
 from model.simulator.product.operations import Action, Scene, choose_backup, choose_place, have_stored_data
 from model.simulator.product.promises import READER
+from model.simulator.product.timelines import Holdings, Point
 from model.simulator.product.user import STORE
 from model.simulator.product.work_queue import WATCHED
 from model.simulator.product.world import TENANTS, cluster_of
@@ -224,17 +226,41 @@ def _roll_back_volumes(scene: Scene) -> None:
     world.wait_for_scheduled_backups(scene.random.choice([0, 1, 1]))
     if _data_directories(scene) != directories:
         return  # The claims' annotations and the cluster's record would have to be rolled back too.
+    recorded = _recorded_keys_by_base(scene)
     lost = roll_back()
     world.faults.repair_operator()
+    world.recorders.hang = scene.chance(0.3)
+    world.run(10)
+    _note_backups_ahead_of_etcd(scene, lost)
+    world.user.fill(cluster, scene.random.choice([0, 60]))
+    if scene.chance(0.3):
+        world.faults.kill_recorders()
     world.recorders.hang = False
     world.run(10)
-    leader = world.leader(cluster)
+    if world.leader(cluster) and world.status("EtcdBackupSchedule", f"{cluster}-auto").get("restoreWindows"):
+        for serial, keys in recorded.items():
+            world.ledger.rolled_back_in[serial] |= lost & keys
+    world.wait_for_scheduled_backups(scene.random.choice([0, 3]))
+
+
+def _recorded_keys_by_base(scene: Scene) -> dict[int, frozenset[str]]:
+    """Return the keys of the last recorded point, by the serial of each backup from which a replay reaches it."""
+    world, holdings = scene.world, Holdings(scene.world.bucket)
+    timeline = world.timelines.by_id.get(scene.status.get("clusterID", ""))
+    if timeline is None or world.recorders.compacted:
+        return {}
+    point = Point(timeline, holdings.last_seen_revision(timeline))
+    own = (base for base in holdings.bases_for(point) if base.manifest.cluster_id == timeline.cluster_id)
+    return {base.serial: timeline.keys_at(point.revision) for base in own}
+
+
+def _note_backups_ahead_of_etcd(scene: Scene, lost: Set[str]) -> None:
+    world = scene.world
+    leader = world.leader(scene.cluster)
     for raw in scene.objects("EtcdBackup"):
         stored = world.bucket.backups.get(raw["metadata"]["name"])
         if leader and stored and raw.get("status", {}).get("revision", 0) > leader.data.revision:
-            world.ledger.visibly_rolled_back_keys |= lost & stored.keys
-    world.user.fill(cluster, scene.random.choice([0, 60]))
-    world.wait_for_scheduled_backups(scene.random.choice([0, 3]))
+            world.ledger.rolled_back_in[stored.serial] |= lost & stored.keys
 
 
 def _data_directories(scene: Scene) -> list[tuple[int, int, object]]:

@@ -9,11 +9,11 @@ from collections.abc import Iterable, Set
 from datetime import datetime, timedelta
 
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS
-from etcd_operator.agent.continuous.recorder import LIST_SECONDS
 from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.core.apiserver.identity import client_secret_of
+from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_schedule_name
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Recording, segment_folder
@@ -39,6 +39,8 @@ from support.manifests import annotations, is_ready, is_terminating, secret_data
 MAX_CONSENT_AGE = timedelta(days=2)
 #: A backup with less than this fraction of another one's keys cannot take its place.
 MIN_KEY_FRACTION = 0.25
+#: A schedule's status shows a deletion from the store within this time (docs/content/reference/backups.md).
+MAX_LISTING_AGE = timedelta(minutes=5)
 #: The entry of `spec.clients` that asks for read access to `PUBLIC_PREFIX`.
 READER, PUBLIC_PREFIX = "reports", "/public/"
 #: The entry of `spec.clients` that asks for write access to a tenant's prefix.
@@ -274,16 +276,28 @@ class Promises:
             return
         backup = KubeObject(self._world.store.get("EtcdBackup", name) or {})
         require(6, SCHEDULE_LABEL in backup.labels, f"nobody asked to delete the stored backup {name}")
-        others = (other.keys for other in self._world.bucket.backups.values() if other is not deleted)
-        lost = (deleted.keys & self._ledger.visibly_rolled_back_keys).difference(*others)
+        lost = self._rolled_back_keys_only_in(deleted)
         require(6, not lost, f"{name} expired with the last copy of {_some(lost)}, which a rollback has lost")
         if len(deleted.keys) * MIN_KEY_FRACTION < 10:
             return
         successors = [other for other in self._world.bucket.history if _can_replace(other, deleted)]
         required = self._ledger.fewest_backups.get(deleted.manifest.cluster, 1)
-        if is_extra_base(name) and self._is_reached_by_earlier_base(deleted):
+        if (is_extra_base(name) and self._is_reached_by_earlier_base(deleted)) or self._was_given_up(deleted):
             required = 1
         require(6, len(successors) >= required, f"{name} expired with only {len(successors)} useful successors")
+
+    def _rolled_back_keys_only_in(self, backup: StoredBackup) -> set[str]:
+        """Keys that were restored and backed up again are ordinary keys."""
+        bucket, rolled_back_in = self._world.bucket, self._ledger.rolled_back_in
+        others = (rolled_back_in[other.serial] for other in bucket.intact_backups() if other is not backup)
+        restored = (other.keys for other in bucket.history if other.manifest.cluster_id != backup.manifest.cluster_id)
+        return rolled_back_in[backup.serial].difference(*others, *restored)
+
+    def _was_given_up(self, backup: StoredBackup) -> bool:
+        """Whether the user has since chosen a candidate. Only the last useful backup must then survive."""
+        taken_at, timelines = datetime.fromisoformat(backup.manifest.started_at), self._world.timelines.by_id.values()
+        choices = (timeline.chosen_at for timeline in timelines if timeline.cluster == backup.manifest.cluster)
+        return any(time and time > taken_at for time in choices)
 
     def _is_reached_by_earlier_base(self, backup: StoredBackup) -> bool:
         """Whether the store can still give exactly the data of this backup without it."""
@@ -375,12 +389,12 @@ class Promises:
         windows = [window for window in raw["status"].get("restoreWindows", ()) if "end" not in window]
         if raw["spec"]["continuous"]["enabled"] and raw["status"]["phase"] == "Active":
             require(2, windows, f"{name} is Ready, but has no open window")
-        if bucket.last_loss_at and self._world.now - bucket.last_loss_at < timedelta(seconds=LIST_SECONDS):
-            return  # The status shows a deletion from the store within that time (docs/content/reference/backups.md).
-        recording = Recording().with_files(
-            file.removeprefix(f"{segment_folder(name)}/") for file in bucket.segment_names()
-        )
-        bases = [Base.of(backup.manifest) for key, backup in bucket.backups.items() if parse_schedule_name(key) == name]
+        just_lost = [file for file, time in bucket.lost_at.items() if self._world.now - time < MAX_LISTING_AGE]
+        files = (*bucket.segment_names(), *just_lost)
+        recording = Recording().with_files(file.removeprefix(f"{segment_folder(name)}/") for file in files)
+        lost_backups = (backup for backup in bucket.history if manifest_name(backup.manifest.name) in just_lost)
+        backups = (*bucket.backups.values(), *lost_backups)
+        bases = [Base.of(backup.manifest) for backup in backups if parse_schedule_name(backup.manifest.name) == name]
         for window in windows:
             start = datetime.fromisoformat(window["start"])
             stored = [item for item in find_windows(bases, recording) if item.timeline.endswith(window["clusterID"])]
@@ -408,7 +422,8 @@ class Promises:
         require(1, not later, f"the replay to {time} has the later {_some(later)}")
         tolerance = timedelta(milliseconds=MAX_DELAY_MS)
         missing = {key for key, at in written_at.items() if at < time - tolerance and key not in keys}
-        lost = missing - self._ledger.wiped_keys - self._ledger.rolled_back_keys
+        rolled_back = {key for key, at in self._ledger.rolled_back_at.items() if at <= time}
+        lost = missing - self._ledger.wiped_keys - rolled_back
         require(1, not lost, f"the replay to {time} lacks {_some(lost)}")
 
     def _check_ready_cluster(self, raw: Manifest) -> None:

@@ -4,7 +4,8 @@
    names the candidates.
 2. Ordinary use causes no refusal. That includes restores of the cluster's own backups, rollbacks and recoveries.
 
-Both assume that a revision of a timeline has one meaning. They are not checked once volumes were rolled back.
+After a rollback of its volumes, a timeline has two sets of writes for some revisions, so it has no single last point.
+The first invariant then applies only to its backups, until a later timeline has stored something.
 """
 
 import re
@@ -50,10 +51,6 @@ class SelectionCheck:
         has_started = self._live_id == "" or self._live_id in self._world.timelines.by_id
         return not query.name and query.target == Target() and query.cluster.cluster_id == self._live_id and has_started
 
-    @property
-    def _has_reused_revisions(self) -> bool:
-        return any(timeline.rolled_back_logs for timeline in self._timelines)
-
     # --- Invariant 1
 
     def find_lost_writes(self) -> str:
@@ -61,8 +58,8 @@ class SelectionCheck:
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
             return ""
-        if self._has_reused_revisions:
-            return ""
+        if expected.timeline.rolled_back_logs:
+            return self._find_lost_backup(expected.timeline)
         switched = self._unstarted_switch(current)
         if self._selected.refusal:
             return self._find_missing_candidate(switched or expected)
@@ -77,6 +74,20 @@ class SelectionCheck:
             return f"{actual} was selected, although the cluster was since created from other data"
         forgotten = [item for item in self._timelines if item is not current and self._is_forgotten(item, current)]
         return f"{actual} was selected, although nobody gave up {forgotten}" if forgotten else ""
+
+    def _find_lost_backup(self, timeline: Timeline) -> str:
+        """A refusal must name a candidate. A point must not precede a backup that has no rolled-back key."""
+        lost_keys, message = self._world.ledger.rolled_back_at.keys(), self._selected.refusal
+        backups = [backup for backup in self._holdings.backups(timeline) if lost_keys.isdisjoint(backup.keys)]
+        if message:
+            return "" if candidates_in(message) or not backups else f"the refusal names no candidate: {message}"
+        actual = self._point_of(self._selected.backup, self._selected.revision)
+        current = self._current(site=0)
+        assert current is not None
+        limit = dict(current.ancestry())[timeline]
+        revisions = [backup.manifest.revision for backup in backups if backup.manifest.revision <= limit]
+        is_behind = actual and actual.timeline is timeline and actual.revision < max(revisions, default=0)
+        return f"{actual} was selected, although a backup has revision {max(revisions)}" if is_behind else ""
 
     def _current(self, site: int) -> Timeline | None:
         """Return the last timeline of the cluster that the store or Kubernetes knows, unless it has no data at all."""
@@ -188,9 +199,9 @@ class SelectionCheck:
     def find_needless_refusal(self) -> str:
         """Return the refusal if nothing out of the ordinary has happened, or ""."""
         query, message = self._selected.query, self._selected.refusal
-        if not message or self._world.bucket.has_lost_objects or self._has_reused_revisions:
+        if not message or self._world.bucket.has_lost_objects:
             return ""
-        if "copies of the same volumes" in message and any(timeline.is_moved for timeline in self._timelines):
+        if "copies of the same volumes" in message and self._has_unaccepted_move():
             return ""
         if query.name and query.target.revision:
             point = self._point_of(query.name, query.target.revision)
@@ -199,7 +210,10 @@ class SelectionCheck:
                 if point and self._only in ("", cluster_of(query.name))
                 else []
             )
-            return message if any(base.manifest.name == query.name for base in bases) else ""
+            named = [base for base in bases if base.manifest.name == query.name]
+            if named and point and any(timeline.rolled_back_logs for timeline, _ in point.timeline.ancestry()):
+                return message if named[0].manifest.revision == point.revision else ""  # A replay can be impossible.
+            return message if named else ""
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
             return ""
@@ -210,9 +224,18 @@ class SelectionCheck:
             or ("began to replace" in message and self._was_lost_during_restore(current, expected))
             or ("was created from" in message and self._has_later_bootstrap(current, expected))
             or self._may_be_held(current, expected)
+            or bool(expected.timeline.rolled_back_logs)
+            or ("were rolled back" in message and any(item.rolled_back_logs for item, _ in current.ancestry()))
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
         )
         return "" if is_extraordinary else message
+
+    def _has_unaccepted_move(self) -> bool:
+        moved_at = max((timeline.moved_at for timeline in self._timelines if timeline.moved_at), default=None)
+        current = self._current(site=0)
+        if moved_at is None or current is None or not self._holdings.shows_acceptance_of(current):
+            return moved_at is not None
+        return self._world.timelines.accepted.get(current.cluster_id, moved_at) <= moved_at
 
     def _has_unrecorded_writes(self, current: Timeline, expected: Point) -> bool:
         """Whether a segment without writes shows a later revision, as after a compaction behind the recorder."""

@@ -31,7 +31,7 @@ class Timeline:
         parent_revision, start_revision: The revision of its first data before and after the revision bump, or 0.
         log: The committed entries. The first one has the revision `revision_offset + 1`.
         rolled_back_logs: The `log` before each rollback of the volumes.
-        is_moved: A copy of its volumes has continued it in what looks like another Kubernetes cluster.
+        moved_at: When its site last became another Kubernetes cluster, which has a copy of the volumes.
     """
 
     cluster_id: str
@@ -49,7 +49,7 @@ class Timeline:
     start_revision: int
     log: list[tuple[int, str]] = field(default_factory=list, repr=False)
     rolled_back_logs: list[list[tuple[int, str]]] = field(default_factory=list, repr=False)
-    is_moved: bool = False
+    moved_at: datetime | None = None
 
     def __repr__(self) -> str:
         return f"timeline {self.cluster_id} of {self.cluster} in site {self.site}"
