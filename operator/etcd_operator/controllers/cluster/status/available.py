@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.operations.restore.progress import cutove
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
-from etcd_operator.controllers.cluster.state.fence import describe_lifting, migration_fences, stale_fences
+from etcd_operator.controllers.cluster.state.fence import migration_fences, stale_fences
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.proxies import should_route_through_proxy
 from etcd_operator.controllers.cluster.status.expected_outages import (
@@ -31,9 +31,10 @@ from etcd_operator.core.problem import sentences
 CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
     "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
-    "Run 'kubectl get etcdmigrations -A' in the Kubernetes cluster of the migration's target, and wait until the "
-    "migration has ended. A fence that remains then is permanent. If the other etcd accepts writes and has the data, "
-    "you can delete this EtcdCluster and its PersistentVolumeClaims."
+    "Run 'kubectl get etcdmigrations -A' in the Kubernetes cluster of the migration's target. If the migration has "
+    "ended or no longer exists, nothing will lift this fence. Then check the etcd at the migration's other end. If "
+    "that accepts writes and has the data, you can delete this EtcdCluster and its PersistentVolumeClaims. Otherwise, "
+    "see Fenced in the troubleshooting guide."
 )
 _STALE_FENCE_MESSAGE = (
     "The restored data contains a fence, which is an alarm that a migration raised to block writes. The "
@@ -136,7 +137,7 @@ def _check_alarms(state: ClusterState, reports: Reports) -> ConditionState | Non
     if alarm and state.membership.has_corruption_alarm:
         return _unavailable(alarm.reason, alarm.message)
     if migration_fences(state):
-        return _unavailable(Reason.FENCED, sentences(_FENCED_MESSAGE, describe_lifting(state)))
+        return _unavailable(Reason.FENCED, _FENCED_MESSAGE)
     if stale_fences(state):
         return _unavailable(_reason_or_starting(state, Reason.RESTORING), _STALE_FENCE_MESSAGE)
     return _unavailable(alarm.reason, alarm.message) if alarm else None
