@@ -179,9 +179,10 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
 def _held_summaries(observed: Observation, pause: Pause) -> tuple[BackupSummary, ...]:
     names, folder = {backup.name for backup in pause.held}, segment_folder(observed.schedule.metadata.name)
     own = [_backup_summary(backup) for backup in observed.backups if backup.name in names]
+    last_points = {point.backup: point for point in pause.stored}  # A backup can be offered with two revisions.
     stored = [
         BackupSummary(name=point.backup or folder, time=point.time, keys=point.keys, cluster_id=point.cluster_id)
-        for point in (*pause.histories, *pause.stored)
+        for point in (*pause.histories, *last_points.values())
         if point.backup not in names
     ]
     return tuple(sorted((*own, *stored), key=lambda summary: summary.time))

@@ -6,7 +6,7 @@ without key ages cannot rule that out. The earlier backups are then *held*: rete
 backup by default. The user ends this by accepting a later backup, which the comparison then starts from.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import pairwise
@@ -128,9 +128,11 @@ class Contents:
 class Succession:
     """The result of comparing a series of backups."""
 
-    #: The best of the held backups for each etcd cluster ID, and the last one before each rollback of the volumes.
-    #: The oldest is first. Empty if no backup is held.
+    #: The best of the held backups for each etcd cluster ID, oldest first. Each rollback of the volumes starts a new
+    #: count, and the last backup before it is included. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
+    #: Names of backups that are held only because of a rollback of the volumes.
+    only_rolled_back: frozenset[str] = frozenset()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
     #: Names of backups that later comparisons depend on. They must not expire.
@@ -172,13 +174,17 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
         references.add(largest.name)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
-    rolled_back = find_rolled_back(series)
-    held = _find_held(series, related_ids, rolled_back)
-    # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
-    best = {*_best_by_cluster_id(held, deficient), *_best_by_cluster_id(held, deficient | unchecked)}
-    best.update(backup for backup in _last_before_rollbacks(series) if backup.name in rolled_back)
+    rolled_back, with_lost_keys = find_rolled_back(series), _find_with_lost_keys(series, related_ids)
+    best = set[Contents]()
+    for part in _split_at_rollbacks(series):
+        held = [backup for backup in part if backup.name in rolled_back or backup.name in with_lost_keys]
+        # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
+        best.update(_best_by_cluster_id(held, deficient), _best_by_cluster_id(held, deficient | unchecked))
+        if part[-1].name in rolled_back:
+            best.add(part[-1])
     return Succession(
-        held=tuple(backup for backup in held if backup in best),
+        held=tuple(backup for backup in series if backup in best),
+        only_rolled_back=frozenset(rolled_back - with_lost_keys),
         deficient=deficient | unchecked,
         references=frozenset(references),
     )
@@ -231,15 +237,15 @@ def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
     return frozenset(related)
 
 
-def _find_held(series: Sequence[Contents], related_ids: frozenset[str], rolled_back: set[str]) -> list[Contents]:
-    """Return the backups whose data the last one may lack, oldest first.
+def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]) -> set[str]:
+    """Return the names of the backups most of whose keys the last one may lack.
 
     A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
     if it goes back to before the collapse was seen, and brings nearly all keys back.
     """
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
-    held, smallest_later, smallest_since_restore = [], latest, latest
+    names, smallest_later, smallest_since_restore = set(), latest, latest
     for backup in reversed(series):
         is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
@@ -248,13 +254,13 @@ def _find_held(series: Sequence[Contents], related_ids: frozenset[str], rolled_b
         may_be_replaced = latest.key_ages is None and backup is not latest and backup.max_permanent_keys != 0
         is_only_recorded = smallest_since_restore.has_lost_recorded_keys(backup)
         lacks_keys = is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded
-        if is_unrelated or lacks_keys or backup.name in rolled_back:
-            held.append(backup)
+        if is_unrelated or lacks_keys:
+            names.add(backup.name)
         if backup.cluster_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
         if backup.cluster_id in related_ids and not backup.was_undone(history):
             smallest_since_restore = min(smallest_since_restore, backup, key=_key_count)
-    return held[::-1]
+    return names
 
 
 def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
@@ -269,13 +275,16 @@ def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
     return names
 
 
-def _last_before_rollbacks(series: Sequence[Contents]) -> Iterator[Contents]:
-    """Yield the backups that no later one can stand in for, however many keys it has."""
+def _split_at_rollbacks(series: Sequence[Contents]) -> list[list[Contents]]:
+    """A backup cannot stand in for one in another part, however many keys it has."""
     losses = lost_revisions({entry for backup in series for entry in backup.history})
+    parts = [[series[0]]]
     for backup, following in pairwise(series):
         has_loss_between = any(backup.precedes(lost) and not following.precedes(lost) for lost in losses)
         if has_loss_between or backup.is_ahead_of(following):
-            yield backup
+            parts.append([])
+        parts[-1].append(following)
+    return parts
 
 
 def _was_restored(lost: LostRevision, later: Sequence[Contents], history: frozenset[str]) -> bool:

@@ -200,8 +200,7 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
     if ancestry and (hidden := timelines.hidden_by(heads[0])):
         return [last_candidate(catalog, timelines, hidden)]
     point = _last_point(catalog, ancestry)
-    held = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
-    return [Candidate.of(_held_point(catalog, backup)) for backup in held]
+    return _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
 
 
 def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
@@ -429,8 +428,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
         return _refuse_without_point(catalog, query, timelines)
     replacements = _find_replacements(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
-        earlier = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))
-        choices = [Candidate.of(_held_point(catalog, backup)) for backup in earlier]
+        choices = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))
         choices += _candidates_for(point, replacements)
         advice = "Choose one." if len(choices) > 1 else "This is the nearest restorable point."
         message = sentences(gap.message, advice, _describe_within_limit(choices, query))
@@ -444,11 +442,10 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     if replacements:
         return _refuse_replaced(catalog, query, heads[0], point, replacements)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
-        candidates = [*(_held_point(catalog, backup) for backup in held), point][-MAX_CANDIDATES:]
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
-            *(_describe_point(candidate, query) for candidate in candidates),
+            _describe_within_limit([*held, Candidate.of(point)], query),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
 
@@ -725,8 +722,8 @@ def _find_later_unreadable(catalog: Catalog, since: datetime | None, now: dateti
 
 def _find_held(
     catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, accepted_at: datetime | None
-) -> list[BackupManifest]:
-    """Return the earlier backups whose data the point may lack. Those that a restore has undone do not count."""
+) -> list[Candidate]:
+    """Return the earlier points whose data this one may lack. Those that a restore has undone do not count."""
     series = [
         base
         for ancestor in reversed(ancestry)
@@ -735,21 +732,27 @@ def _find_held(
     ]
     if accepted_at:
         series = _since_acceptance(series, ancestry, accepted_at)
-    held = {contents.name for contents in compare_backups(_series_of(catalog, series), are_related=True).held}
-    return [base for base in series if base.name in held]
+    succession = compare_backups(_series_of(catalog, series), are_related=True)
+    by_name, candidates = {base.name: base for base in series}, list[Candidate]()
+    for base in (by_name[contents.name] for contents in succession.held):
+        revisions = {_last_rolled_back_revision(catalog, base)}
+        if base.name not in succession.only_rolled_back:
+            revisions.add(base.revision)  # The recorded writes can include the deletion of its keys.
+        candidates += (Candidate.of(_point_at(catalog, base, revision)) for revision in sorted(revisions))
+    return candidates
 
 
-def _held_point(catalog: Catalog, backup: BackupManifest) -> Point:
-    """Return the backup, with the later recorded writes if a rollback of the volumes has lost them."""
-    revisions = [backup.revision]
+def _last_rolled_back_revision(catalog: Catalog, backup: BackupManifest) -> int:
+    """Return the end of the recorded writes after the backup if a rollback has lost them, or else its own revision."""
+    revisions, spans = [backup.revision], catalog.recording.of_timeline(timeline_of_backup(backup))
     for lost, name in _last_backup_by_loss(catalog, catalog.manifests).items():
-        if name == backup.name:
-            # If the recorder has missed the rollback, the lost revision is only that of a backup.
-            spans = catalog.recording.of_timeline(timeline_of_backup(backup))
+        if name == backup.name and lost in catalog.recorded_losses:
+            revisions.append(lost.revision)
+        elif name == backup.name:
+            # The recorder has missed this rollback, so only an unbroken span is known to precede it.
             time_ms = to_milliseconds(lost.time)
             revisions += (span.last_revision for span in spans if span.since_ms <= time_ms <= span.until_ms)
-            revisions.append(lost.revision)
-    return _point_at(catalog, backup, min(max(revisions), catalog.reach(backup)))
+    return min(max(revisions), catalog.reach(backup))
 
 
 def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:
@@ -758,7 +761,7 @@ def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) ->
     losses = {*stored, *catalog.recorded_losses}
     if not losses:
         return {}
-    newest_first = [_contents(base) for base in reversed(catalog.bases) if not base.safety_snapshot]
+    newest_first = [_contents(base) for base in reversed(_restorable(catalog.bases)) if not base.safety_snapshot]
     return {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
 
 

@@ -311,8 +311,22 @@ def test_offer_for_deleted_keys_does_not_advance_to_a_later_rollback(world: Simu
     roll_back()
     overtake(world)
     run_schedule(world)
+    assert "may lack the data of" in message(world)
     assert restore(world, printed_source(world)) == "Completed"
     assert world.keys("a") == keys
+
+
+def test_status_counts_the_held_backups_that_it_has_no_room_for(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held = []
+    for _ in range(3):
+        name, roll_back = back_up_later_writes(world)
+        held.append(name)
+        roll_back()
+        overtake(world)
+        world.settle()
+    assert [backup["name"] for backup in world.status(*SCHEDULE)["heldBackups"]] == held
+    assert "To see 1 more" in message(world)
 
 
 def lose_recorded_writes(world: Simulation, **fields: Any) -> str:

@@ -395,3 +395,38 @@ def test_restore_of_the_recorded_writes_also_returns_those_of_their_base() -> No
     history = LOST + forked("a1", 260, "c1", 100, replaced="a1")
     stored = catalog(*DISCARDED, backup_in(EAST, 90, 150, history=LOST), backup_in(EAST, 120, 9000, "c1", history))
     assert chosen(stored) == name_at(120)
+
+
+# --- Several losses
+
+
+def lost_at(minute: int, revision: int) -> tuple[str, ...]:
+    return (LostRevision(cluster_id="a1", revision=revision, time=at(minute)).entry,)
+
+
+def test_keys_that_were_deleted_just_before_a_rollback_are_offered_too() -> None:
+    stored = catalog(*DISCARDED, backup_in(EAST, 90, 900, keys=5))
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(60), 260), (name_at(90), 900)]
+
+
+def test_revision_of_a_lost_backup_in_another_store_is_not_replayed_from_later_writes() -> None:
+    recorded = (segments("a1", 101, 210, 0, 65), segments("a1", 211, 900, 85, 95))
+    stored = catalog(*PRODUCTION, *recorded, backup_in(EAST, 90, 900, history=lost_at(70, 220)))
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(90), 900)]
+
+
+def test_backup_of_a_member_that_was_behind_does_not_hide_a_rollback() -> None:
+    stored = catalog(*DISCARDED, backup_in(EAST, 70, 190, confirmed=False), backup_in(EAST, 90, 900))
+    assert offered_points(stored) == [(name_at(60), 260), (name_at(90), 900)]
+
+
+def test_keys_that_were_deleted_after_a_rollback_are_offered_too() -> None:
+    stored = catalog(*PRODUCTION, backup_in(EAST, 90, 150, keys=80), backup_in(EAST, 120, 160, keys=0))
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(90), 150), (name_at(120), 160)]
+
+
+def test_held_backups_that_do_not_fit_are_counted() -> None:
+    later = [backup_in(EAST, minute, 290 - minute) for minute in (100, 110, 120)]
+    stored = catalog(*PRODUCTION, *later)
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(100), 190), (name_at(120), 170)]
+    assert "To see 1 more" in refusal(stored)

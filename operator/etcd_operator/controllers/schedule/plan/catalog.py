@@ -109,17 +109,19 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     if not pause.stored:
         advice = _annotate_command(observed, observed.good_backups[-1])
         return f"Retention is paused, because {cause} {remedy}{advice}"
+    omitted = max(len(pause.held) - len({point.backup for point in pause.stored}), 0)
     return sentences(
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
         "If data was lost, restore it.",
-        describe_candidates(map(candidate_of, pause.stored), query),
+        describe_candidates(map(candidate_of, pause.stored), query, omitted=omitted),
     ) + _describe_acceptance(observed, _after_last(pause.stored))
 
 
 def _find_loss_after(observed: Observation, held: Sequence[Contents]) -> LostRevision | None:
-    """Return the last lost revision, if it follows all the held backups."""
-    losses = lost_revisions(observed.lost_revisions)[-1:] if held else []
-    return next((lost for lost in losses if all(backup.precedes(lost) for backup in held)), None)
+    """Return the last lost revision, if that is the only cause of the pause."""
+    if len(held) != 1 or held[0].name not in observed.succession.only_rolled_back:
+        return None
+    return next(filter(held[0].precedes, lost_revisions(observed.lost_revisions)[-1:]), None)
 
 
 def _after_last(points: Sequence[StoredPoint]) -> datetime:
