@@ -7,6 +7,7 @@ from datetime import timedelta
 from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 from etcd_operator.core.etcd.model import hex_id
 from model.simulator.etcd import Data
+from model.simulator.product.timelines import Rollback
 from model.simulator.product.world import CLUSTERS, TENANTS, ProductWorld, cluster_of
 
 
@@ -96,7 +97,7 @@ class Faults:
             world.ledger.give_up(lost)
             world.ledger.rolled_back_at |= dict.fromkeys(lost, world.now)
             timeline = world.timelines.by_id[hex_id(data.cluster_id)]
-            timeline.rolled_back_logs.append(timeline.log)
+            timeline.rollbacks.append(Rollback(world.now, data.revision, timeline.log))
             timeline.log = timeline.log[: data.commit]
             return lost
 

@@ -5,7 +5,7 @@ whether that status is true.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Iterator, Set
 from datetime import datetime, timedelta
 
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS
@@ -29,7 +29,7 @@ from model.simulator.etcd import Data, Process, Volume
 from model.simulator.product.api_servers import ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
 from model.simulator.product.downloads import Selection
-from model.simulator.product.selections import SelectionCheck
+from model.simulator.product.selections import SelectionCheck, candidates_in
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
 from model.simulator.restores import Backup
 from model.simulator.tls import is_trusted
@@ -282,8 +282,10 @@ class Promises:
             return
         successors = [other for other in self._world.bucket.history if _can_replace(other, deleted)]
         required = self._ledger.fewest_backups.get(deleted.manifest.cluster, 1)
-        if (is_extra_base(name) and self._is_reached_by_earlier_base(deleted)) or self._was_given_up(deleted):
+        if is_extra_base(name) and self._is_reached_by_earlier_base(deleted):
             required = 1
+        if any(other in successors for other in self._world.bucket.intact_backups()):
+            successors += (other for other in self._backups_of_later_choices(deleted) if other not in successors)
         require(6, len(successors) >= required, f"{name} expired with only {len(successors)} useful successors")
 
     def _rolled_back_keys_only_in(self, backup: StoredBackup) -> set[str]:
@@ -293,11 +295,16 @@ class Promises:
         restored = (other.keys for other in bucket.history if other.manifest.cluster_id != backup.manifest.cluster_id)
         return rolled_back_in[backup.serial].difference(*others, *restored)
 
-    def _was_given_up(self, backup: StoredBackup) -> bool:
-        """Whether the user has since chosen a candidate. Only the last useful backup must then survive."""
-        taken_at, timelines = datetime.fromisoformat(backup.manifest.started_at), self._world.timelines.by_id.values()
-        choices = (timeline.chosen_at for timeline in timelines if timeline.cluster == backup.manifest.cluster)
-        return any(time and time > taken_at for time in choices)
+    def _backups_of_later_choices(self, backup: StoredBackup) -> Iterator[StoredBackup]:
+        """Yield the backups of data that the user has since preferred to this one, in the same cluster and site."""
+        taken_at, timelines = datetime.fromisoformat(backup.manifest.started_at), self._world.timelines.by_id
+        subject = (self._world.site, backup.manifest.cluster)
+        for other in self._world.bucket.history:
+            timeline = timelines.get(other.manifest.cluster_id)
+            ancestry = timeline.ancestry() if timeline else ()
+            own = (item for item, _ in ancestry if (item.site, item.cluster) == subject)
+            if any(item.chosen_at and item.chosen_at > taken_at for item in own):
+                yield other
 
     def _is_reached_by_earlier_base(self, backup: StoredBackup) -> bool:
         """Whether the store can still give exactly the data of this backup without it."""
@@ -405,13 +412,18 @@ class Promises:
         check = SelectionCheck(self._world, selected)
         require(1, not (loss := check.find_lost_writes()), loss)
         require(1, not (refusal := check.find_needless_refusal()), f"ordinary use was refused: {refusal}")
+        self._world.timelines.printed.update(candidates_in(selected.refusal))
         if time := selected.query.target.time:
             self._target_times[selected.backup, selected.revision].add(time)
 
     def _check_replay(self, backup: str, result: Backup) -> None:
         point = self._world.timelines.point_of(result.cluster_id, result.revision)
-        if point and result.revision > self._world.bucket.backups[backup].manifest.revision:
-            require(1, point.timeline.has_had(result.keys, result.revision), f"the replay of {backup} is not exact")
+        base = self._world.bucket.backups[backup]
+        if point and result.revision > base.manifest.revision:
+            keys = {result.revision: result.keys}
+            if base.manifest.cluster_id == point.timeline.cluster_id:
+                keys[base.manifest.revision] = base.keys
+            require(1, point.timeline.has_had(keys), f"the replay of {backup} is not exact")
         for time in self._target_times[backup, result.revision]:
             self._check_replay_to(time, result.cluster_id, result.keys)
 

@@ -5,16 +5,17 @@
 2. Ordinary use causes no refusal. That includes restores of the cluster's own backups, rollbacks and recoveries.
 
 After a rollback of its volumes, a timeline has two sets of writes for some revisions, so it has no single last point.
-The first invariant then applies only to its backups, until a later timeline has stored something.
+The first invariant then applies to its backups, and to the bases of the writes that were lost.
 """
 
 import re
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.model import hex_id
+from model.simulator.product.backup_store import StoredBackup
 from model.simulator.product.downloads import Selection
 from model.simulator.product.timelines import Holdings, Point, Timeline
 from model.simulator.product.world import ProductWorld, cluster_of
@@ -58,15 +59,18 @@ class SelectionCheck:
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
             return ""
-        if expected.timeline.rolled_back_logs:
-            return self._find_lost_backup(expected.timeline)
+        if ignored := self._find_ignored_rollback(current):
+            return ignored
         switched = self._unstarted_switch(current)
         if self._selected.refusal:
             return self._find_missing_candidate(switched or expected)
         actual = self._point_of(self._selected.backup, self._selected.revision)
         if switched and actual != switched:
             return f"the members were switched to {switched}, but {actual} was selected"
-        if not switched and not any(self._is_latest_of(item, actual) for item in (current, *self._failovers(current))):
+        is_latest = any(self._is_latest_of(item, actual) for item in (current, *self._failovers(current)))
+        if expected.timeline.rollbacks:
+            is_latest = is_latest or self._has_all_surviving_backups(current, expected.timeline, actual)
+        if not switched and not is_latest:
             return f"the latest point is {expected} for {current}, but {actual} was selected"
         if actual and current.cluster_id != self._live_id and self._undoes_announced_restore(current, actual):
             return f"{actual} was selected, although a restore has replaced it"
@@ -75,19 +79,32 @@ class SelectionCheck:
         forgotten = [item for item in self._timelines if item is not current and self._is_forgotten(item, current)]
         return f"{actual} was selected, although nobody gave up {forgotten}" if forgotten else ""
 
-    def _find_lost_backup(self, timeline: Timeline) -> str:
-        """A refusal must name a candidate. A point must not precede a backup that has no rolled-back key."""
-        lost_keys, message = self._world.ledger.rolled_back_at.keys(), self._selected.refusal
-        backups = [backup for backup in self._holdings.backups(timeline) if lost_keys.isdisjoint(backup.keys)]
-        if message:
-            return "" if candidates_in(message) or not backups else f"the refusal names no candidate: {message}"
-        actual = self._point_of(self._selected.backup, self._selected.revision)
-        current = self._current(site=0)
-        assert current is not None
-        limit = dict(current.ancestry())[timeline]
-        revisions = [backup.manifest.revision for backup in backups if backup.manifest.revision <= limit]
-        is_behind = actual and actual.timeline is timeline and actual.revision < max(revisions, default=0)
-        return f"{actual} was selected, although a backup has revision {max(revisions)}" if is_behind else ""
+    def _find_ignored_rollback(self, current: Timeline) -> str:
+        """The result or a candidate must start from a backup with the rolled-back writes, until the user decides."""
+        ledger, selected = self._world.ledger, self._selected
+        names = [name for name, _ in candidates_in(selected.refusal)] or [selected.backup]
+        if current not in self._with_open_rollbacks(current) or _MORE_CANDIDATES.search(selected.refusal):
+            return ""
+        backups = (item for item in self._holdings.backups(current) if item.serial not in ledger.released_backups)
+        holders = {item.manifest.name for item in backups if ledger.rolled_back_in[item.serial]}
+        return f"{names} lack what {holders} have: {selected.refusal}" if holders and holders.isdisjoint(names) else ""
+
+    def _with_open_rollbacks(self, current: Timeline) -> Iterator[Timeline]:
+        """Yield the timelines of this data whose last rollback no stored acceptance or choice has followed."""
+        decisions: list[datetime] = []
+        for timeline, _ in current.ancestry():
+            if self._holdings.shows_acceptance_of(timeline):
+                decisions += filter(None, [self._world.timelines.accepted.get(timeline.cluster_id)])
+            if timeline.rollbacks and all(time <= timeline.rollbacks[-1].time for time in decisions):
+                yield timeline
+            decisions += filter(None, [timeline.chosen_at])
+
+    def _has_all_surviving_backups(self, current: Timeline, timeline: Timeline, point: Point | None) -> bool:
+        """Whether the point is of the rolled-back timeline, and precedes none of its backups that lost nothing."""
+        lost_keys, limit = self._world.ledger.rolled_back_at.keys(), dict(current.ancestry())[timeline]
+        surviving = (backup for backup in self._holdings.backups(timeline) if lost_keys.isdisjoint(backup.keys))
+        revisions = (backup.manifest.revision for backup in surviving if backup.manifest.revision <= limit)
+        return point is not None and point.timeline is timeline and point.revision >= max(revisions, default=0)
 
     def _current(self, site: int) -> Timeline | None:
         """Return the last timeline of the cluster that the store or Kubernetes knows, unless it has no data at all."""
@@ -189,9 +206,8 @@ class SelectionCheck:
             return ""
         if self._world.bucket.has_lost_objects:
             return "" if points else f"the refusal names no candidate, although {expected} can be restored: {message}"
-        is_named = any(
-            point and point.timeline is expected.timeline and point.revision >= expected.revision for point in points
-        )
+        revision = min([expected.revision, *(rollback.revision for rollback in expected.timeline.rollbacks)])
+        is_named = any(point and point.timeline is expected.timeline and point.revision >= revision for point in points)
         return "" if is_named else f"the refusal does not name {expected}: {message}"
 
     # --- Invariant 2
@@ -211,9 +227,7 @@ class SelectionCheck:
                 else []
             )
             named = [base for base in bases if base.manifest.name == query.name]
-            if named and point and any(timeline.rolled_back_logs for timeline, _ in point.timeline.ancestry()):
-                return message if named[0].manifest.revision == point.revision else ""  # A replay can be impossible.
-            return message if named else ""
+            return message if named and point and not self._may_cross_rollback(named[0], point) else ""
         current = self._current(site=0)
         if not self._is_latest or current is None or (expected := self._last_point(current)) is None:
             return ""
@@ -224,11 +238,21 @@ class SelectionCheck:
             or ("began to replace" in message and self._was_lost_during_restore(current, expected))
             or ("was created from" in message and self._has_later_bootstrap(current, expected))
             or self._may_be_held(current, expected)
-            or bool(expected.timeline.rolled_back_logs)
-            or ("were rolled back" in message and any(item.rolled_back_logs for item, _ in current.ancestry()))
+            or any(self._with_open_rollbacks(current))
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
         )
         return "" if is_extraordinary else message
+
+    def _may_cross_rollback(self, base: StoredBackup, point: Point) -> bool:
+        """Whether the replay needs a revision that has two meanings, and no refusal has offered it."""
+        if point.revision == base.manifest.revision:
+            return False
+        is_printed = (base.manifest.name, point.revision) in self._world.timelines.printed
+        return not is_printed and any(
+            rollback.revision < min(limit, point.revision)
+            for timeline, limit in point.timeline.ancestry()
+            for rollback in timeline.rollbacks
+        )
 
     def _has_unaccepted_move(self) -> bool:
         moved_at = max((timeline.moved_at for timeline in self._timelines if timeline.moved_at), default=None)

@@ -4,7 +4,7 @@ Nothing here calls `restore_history` or `core.catalog`, so a fault in either can
 """
 
 import re
-from collections.abc import Iterator, Set
+from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -15,6 +15,14 @@ from model.simulator.applied import live_puts
 from model.simulator.product.backup_store import ObjectStore, StoredBackup
 
 _NEVER = datetime.min.replace(tzinfo=UTC)
+
+
+class Rollback(NamedTuple):
+    """A return of a timeline's volumes to `revision`. `log` has the entries that were committed until then."""
+
+    time: datetime
+    revision: int
+    log: list[tuple[int, str]]
 
 
 @dataclass(kw_only=True, eq=False)
@@ -30,7 +38,6 @@ class Timeline:
         chosen_at: When the user preferred it to all other histories, having seen them.
         parent_revision, start_revision: The revision of its first data before and after the revision bump, or 0.
         log: The committed entries. The first one has the revision `revision_offset + 1`.
-        rolled_back_logs: The `log` before each rollback of the volumes.
         moved_at: When its site last became another Kubernetes cluster, which has a copy of the volumes.
     """
 
@@ -48,7 +55,7 @@ class Timeline:
     parent_revision: int
     start_revision: int
     log: list[tuple[int, str]] = field(default_factory=list, repr=False)
-    rolled_back_logs: list[list[tuple[int, str]]] = field(default_factory=list, repr=False)
+    rollbacks: list[Rollback] = field(default_factory=list, repr=False)
     moved_at: datetime | None = None
 
     def __repr__(self) -> str:
@@ -57,9 +64,11 @@ class Timeline:
     def keys_at(self, revision: int) -> frozenset[str]:
         return self._keys_in(self.log, revision)
 
-    def has_had(self, keys: Set[str], revision: int) -> bool:
-        """Whether these were exactly its keys at the revision, before or after a rollback of the volumes."""
-        return any(keys == self._keys_in(log, revision) for log in (self.log, *self.rolled_back_logs))
+    def has_had(self, keys_by_revision: Mapping[int, Set[str]]) -> bool:
+        """Whether these were exactly its keys, either all before or all after each rollback of the volumes."""
+        logs = (self.log, *(rollback.log for rollback in self.rollbacks))
+        expected = keys_by_revision.items()
+        return any(all(keys == self._keys_in(log, revision) for revision, keys in expected) for log in logs)
 
     def _keys_in(self, log: list[tuple[int, str]], revision: int) -> frozenset[str]:
         return frozenset(entry.removeprefix("put ") for entry in live_puts(log[: revision - self.revision_offset]))
@@ -98,6 +107,8 @@ class Timelines:
     choices: dict[tuple[str, str, int], datetime] = field(default_factory=dict)
     #: By etcd cluster ID, the time of the last backup that the user accepted in place of all earlier ones.
     accepted: dict[str, datetime] = field(default_factory=dict)
+    #: The name and the revision of each candidate that a refusal has printed.
+    printed: set[tuple[str, int]] = field(default_factory=set)
 
     def point_of(self, base_cluster_id: str, revision: int) -> Point | None:
         """Return the point that a backup of this etcd cluster and a revision mean. It can be one of a descendant."""
