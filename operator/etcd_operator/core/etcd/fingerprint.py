@@ -4,8 +4,7 @@ Rolled-back volumes keep the cluster ID and reuse revisions. A *fingerprint* is 
 writes. It is the same whether they come from a watch or from a snapshot.
 
 In old etcd releases, a compaction removes the deletions at the compacted revision, and a watch that starts there omits
-them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put. Of those, only the
-last one counts, because a compaction that is in progress can have removed the others.
+them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put.
 """
 
 import zlib
@@ -20,12 +19,10 @@ _PUT_BIT: Final = 1
 
 def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes]) -> int:
     """Return the fingerprint of a revision. `puts` are encoded KeyValue messages. The order of the writes matters."""
-    if not puts:
-        return zlib.crc32(deleted_keys[-1]) & ~_PUT_BIT if deleted_keys else UNKNOWN_FINGERPRINT
-    checksum = 0
-    for put in puts:
-        checksum = zlib.crc32(put, checksum)
-    return checksum | _PUT_BIT
+    checksum = UNKNOWN_FINGERPRINT
+    for content in puts or deleted_keys:
+        checksum = zlib.crc32(content, checksum)
+    return checksum | _PUT_BIT if puts else checksum & ~_PUT_BIT
 
 
 def has_put(fingerprint: int) -> bool:
