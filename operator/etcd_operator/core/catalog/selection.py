@@ -735,24 +735,26 @@ def _find_held(
     succession = compare_backups(_series_of(catalog, series), are_related=True)
     by_name, candidates = {base.name: base for base in series}, list[Candidate]()
     for base in (by_name[contents.name] for contents in succession.held):
-        revisions = {_last_rolled_back_revision(catalog, base)}
+        revisions = _revisions_with_lost_writes(catalog, base)
         if base.name not in succession.only_rolled_back:
             revisions.add(base.revision)  # The recorded writes can include the deletion of its keys.
         candidates += (Candidate.of(_point_at(catalog, base, revision)) for revision in sorted(revisions))
     return candidates
 
 
-def _last_rolled_back_revision(catalog: Catalog, backup: BackupManifest) -> int:
-    """Return the end of the recorded writes after the backup if a rollback has lost them, or else its own revision."""
-    revisions, spans = [backup.revision], catalog.recording.of_timeline(timeline_of_backup(backup))
-    for lost, name in _last_backup_by_loss(catalog, catalog.manifests).items():
-        if name == backup.name and lost in catalog.recorded_losses:
-            revisions.append(lost.revision)
-        elif name == backup.name:
-            # The recorder has missed this rollback, so only an unbroken span is known to precede it.
-            time_ms = to_milliseconds(lost.time)
-            revisions += (span.last_revision for span in spans if span.since_ms <= time_ms <= span.until_ms)
-    return min(max(revisions), catalog.reach(backup))
+def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest) -> set[int]:
+    """Return up to which revision to replay the backup to get what a rollback has lost. In doubt, there are two."""
+    losses = [lost for lost, name in _last_backup_by_loss(catalog, catalog.manifests).items() if name == backup.name]
+    reach = catalog.reach(backup)
+    if recorded := [lost.revision for lost in losses if lost in catalog.recorded_losses]:
+        return {min(max(backup.revision, *recorded), reach)}
+    # The recorder has missed the rollback. If it had the lost revision, it cannot have continued with other writes.
+    spans = catalog.recording.of_timeline(timeline_of_backup(backup))
+    if any(span.since_ms <= to_milliseconds(lost.time) <= span.until_ms for lost in losses for span in spans):
+        return {reach}
+    # Otherwise, the segments can be of either history. A replay finds that out only if the base itself was lost.
+    is_lost = any(lost.revision == backup.revision for lost in losses)
+    return {backup.revision, reach} if is_lost else {backup.revision}
 
 
 def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:

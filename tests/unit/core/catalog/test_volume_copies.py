@@ -430,3 +430,15 @@ def test_held_backups_that_do_not_fit_are_counted() -> None:
     stored = catalog(*PRODUCTION, *later)
     assert offered_points(stored) == [(name_at(60), 200), (name_at(100), 190), (name_at(120), 170)]
     assert "To see 1 more" in refusal(stored)
+
+
+def test_writes_of_a_restarted_recorder_are_offered_although_it_missed_the_rollback() -> None:
+    recorded = (segments("a1", 101, 210, 0, 65), segments("a1", 211, 260, 70, 80))
+    stored = catalog(*PRODUCTION, *recorded, backup_in(EAST, 90, 900, history=LOST))
+    assert offered_points(stored) == [(name_at(60), 260), (name_at(90), 900)]
+
+
+def test_recorded_writes_of_unknown_history_are_offered_beside_the_lost_backup() -> None:
+    recorded = (segments("a1", 101, 120, 0, 50), segments("a1", 121, 260, 70, 80))
+    stored = catalog(*PRODUCTION, *recorded, backup_in(EAST, 90, 900, history=LOST))
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(60), 260), (name_at(90), 900)]
