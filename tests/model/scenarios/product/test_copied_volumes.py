@@ -350,6 +350,17 @@ def test_lost_recorded_writes_outlast_a_restore_while_the_recorder_is_replaced(w
     assert held in world.bucket.backups
 
 
+def test_lost_recorded_writes_outlast_the_choice_of_the_present_data(world: Simulation) -> None:
+    lose_recorded_writes(world)
+    offer = printed_source(world)
+    world.user.fill("a", 100)
+    run_schedule(world, 2)
+    present = last_backup(world)
+    assert restore(world, {**FROM_SCHEDULE, "name": present.name, "revision": present.revision}) == "Completed"
+    run_schedule(world, 3)
+    assert restore(world, offer, "a-second-thoughts") == "Completed"
+
+
 def test_lost_recorded_writes_stay_held_if_the_store_no_longer_shows_the_loss(world: Simulation) -> None:
     """That is so after the advised change of the prefix."""
     held = lose_recorded_writes(world)

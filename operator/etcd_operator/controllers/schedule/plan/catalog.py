@@ -104,8 +104,11 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     )
     remedy = "If data was lost, restore a backup by name."
     if lost := _find_loss_after(observed, pause.held):  # The held backup itself may have none of the lost writes.
-        cause = f"etcd has lost writes that it had at {timestamp(lost.time)}. Its volumes may have been rolled back."
-        remedy = "To get them back, restore the data of that time from the store that has it."
+        cause = (
+            f"etcd has lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its volumes may "
+            "have been rolled back."
+        )
+        remedy = "To get them back, restore that revision from the store that has it."
     if not pause.stored:
         advice = _annotate_command(observed, observed.good_backups[-1])
         return f"Retention is paused, because {cause} {remedy}{advice}"

@@ -15,6 +15,7 @@ from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
@@ -100,7 +101,7 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     remaining = [item for item in observed.good_backups if item.cluster_id == record.cluster_id and item not in deleted]
     bases = [item for item in remaining if not item.has_released_segments]
     # A reference outlives its period only for comparisons. It would keep all later segments forever.
-    references = observed.succession.references
+    references = observed.succession.references - _bases_of_lost_writes(observed)
     if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
         return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = [item for item in bases if item.name in references and item.revision < record.revision]
@@ -113,6 +114,13 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
         for item in outlived
     )
     return *releases, *delete_backup(record, first_needed)
+
+
+def _bases_of_lost_writes(observed: Observation) -> set[str]:
+    """Return the backups whose segments can have rolled-back writes, and whose timeline no longer grows."""
+    losses = lost_revisions(observed.lost_revisions)
+    ended = (backup for backup in observed.backups if backup.cluster_id != observed.cluster.cluster_id)
+    return {backup.name for backup in ended if any(map(backup.contents.precedes, losses))}
 
 
 def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tuple[Step, ...]:
