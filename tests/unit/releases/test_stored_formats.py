@@ -16,11 +16,13 @@ import yaml
 from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.agent.apiserver.record import ReplacementStore
 from etcd_operator.agent.continuous.codec import decrypt, read_records
+from etcd_operator.agent.continuous.cutter import Cutter
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.folder import Folder
-from etcd_operator.agent.store.segments import read_segment, scan_segments
+from etcd_operator.agent.store.segments import read_recording, read_segment, scan_segments
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.clients.etcd.history import Change
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.records import encode_record
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
@@ -213,6 +215,15 @@ async def test_segments_are_found_and_decoded(release: Path) -> None:
     for segment in segments:
         content = decrypt(segment, await read_segment(store, freeze.SCHEDULE, segment), [identity])
         assert (segment.span, list(read_records(segment.span, content))) == (freeze.SPAN, [freeze.RECORD])
+
+
+async def test_new_recorder_understands_the_tags(release: Path) -> None:
+    (span,) = (await read_recording(Folder(release / "store"), freeze.SCHEDULE)).spans
+    cutter = Cutter(
+        span.timeline, 1001, interval_ms=1, recipients=(), emit=print, tag_key=freeze.TAG_KEY, last_tag=span.tag
+    )
+    own, other = (Change(revision=1002, events=b"", lease_ids=(), previous_fingerprint=value) for value in (11, 13))
+    assert (cutter.is_next(own), cutter.is_next(other)) == (True, False)
 
 
 def test_record_on_a_control_plane_node(release: Path) -> None:
