@@ -52,7 +52,7 @@ def _check_cluster(observed: Observation) -> Problem | None:
         return Problem(reason=BackupReason.CLUSTER_NOT_FOUND, message=message)
     status = observed.cluster.status
     if status.is_down_for_hibernation:
-        message = f"EtcdCluster {name} is hibernated. The backup starts after it has resumed."
+        message = f"EtcdCluster {name} is hibernated. To resume it and start the backup, remove its spec.hibernation."
         return Problem(reason=BackupReason.CLUSTER_HIBERNATED, message=message)
     if status.bootstrap and status.cluster_id and status.endpoints and status.endpoints.members:
         return None
