@@ -4,7 +4,8 @@ Rolled-back volumes keep the cluster ID and reuse revisions. A *fingerprint* is 
 writes. It is the same whether they come from a watch or from a snapshot.
 
 In old etcd releases, a compaction removes the deletions at the compacted revision, and a watch that starts there omits
-them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put.
+them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put. If such a release has
+removed only some of them so far, the revision looks like another one. That is safer than to join two histories.
 """
 
 import zlib
