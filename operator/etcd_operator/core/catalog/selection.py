@@ -442,10 +442,11 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     if replacements:
         return _refuse_replaced(catalog, query, heads[0], point, replacements)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
+        shown = held[-(MAX_CANDIDATES - 1) :]
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
-            _describe_within_limit([*held, Candidate.of(point)], query),
+            describe_candidates([*shown, Candidate.of(point)], query, omitted=len(held) - len(shown)),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
 
@@ -753,8 +754,12 @@ def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest) -> set
     if any(span.since_ms <= to_milliseconds(lost.time) <= span.until_ms for lost in losses for span in spans):
         return {reach}
     # Otherwise, the segments can be of either history. A replay finds that out only if the base itself was lost.
+    # Segments that continue until the next backup are of the new history.
     is_lost = any(lost.revision == backup.revision for lost in losses)
-    return {backup.revision, reach} if is_lost else {backup.revision}
+    end = _point_at(catalog, backup, reach).time
+    later = (base for base in catalog.bases if base.started_at > backup.started_at)
+    has_ended = all(end < parse_timestamp(base.started_at) for base in later if base.cluster_id == backup.cluster_id)
+    return {backup.revision, reach} if is_lost and has_ended else {backup.revision}
 
 
 def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:

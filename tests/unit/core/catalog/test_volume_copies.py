@@ -428,7 +428,7 @@ def test_keys_that_were_deleted_after_a_rollback_are_offered_too() -> None:
 def test_held_backups_that_do_not_fit_are_counted() -> None:
     later = [backup_in(EAST, minute, 290 - minute) for minute in (100, 110, 120)]
     stored = catalog(*PRODUCTION, *later)
-    assert offered_points(stored) == [(name_at(60), 200), (name_at(100), 190), (name_at(120), 170)]
+    assert offered_points(stored) == [(name_at(100), 190), (name_at(110), 180), (name_at(120), 170)]
     assert "To see 1 more" in refusal(stored)
 
 
@@ -442,3 +442,9 @@ def test_recorded_writes_of_unknown_history_are_offered_beside_the_lost_backup()
     recorded = (segments("a1", 101, 120, 0, 50), segments("a1", 121, 260, 70, 80))
     stored = catalog(*PRODUCTION, *recorded, backup_in(EAST, 90, 900, history=LOST))
     assert offered_points(stored) == [(name_at(60), 200), (name_at(60), 260), (name_at(90), 900)]
+
+
+def test_recording_that_continues_after_the_rollback_is_not_offered_with_the_lost_backup() -> None:
+    recorded = (segments("a1", 101, 120, 0, 50), segments("a1", 121, 900, 70, 95))
+    stored = catalog(*PRODUCTION, *recorded, backup_in(EAST, 90, 800, history=LOST))
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(90), 900)]
