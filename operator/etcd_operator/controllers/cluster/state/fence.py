@@ -26,6 +26,7 @@ def migration_fences(state: ClusterState) -> tuple[str, ...]:
 def describe_lifting(state: ClusterState) -> str:
     """Tell the user how to lift the fence. The source and the target of a migration must never both accept writes."""
     return (
-        "If the other etcd of the migration (its source or its target) accepts no writes, you can lift the fence with "
+        "If the other etcd of the migration (its source or its target) will never accept writes again, and has none "
+        "that you need, you can lift the fence with "
         f"'kubectl etcd ctl {state.applied.names.name} -n {state.observed.cluster.metadata.namespace} -- alarm disarm'."
     )
