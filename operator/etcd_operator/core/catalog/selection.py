@@ -734,18 +734,21 @@ def _find_held(
     if accepted_at:
         series = _since_acceptance(series, ancestry, accepted_at)
     succession = compare_backups(_series_of(catalog, series), are_related=True)
+    if not succession.held:
+        return []
+    last_names = _last_backup_by_loss(catalog, catalog.manifests)
     by_name, candidates = {base.name: base for base in series}, list[Candidate]()
     for base in (by_name[contents.name] for contents in succession.held):
-        revisions = _revisions_with_lost_writes(catalog, base)
+        losses = [lost for lost, name in last_names.items() if name == base.name]
+        revisions = _revisions_with_lost_writes(catalog, base, losses)
         if base.name not in succession.only_rolled_back:
             revisions.add(base.revision)  # The recorded writes can include the deletion of its keys.
         candidates += (Candidate.of(_point_at(catalog, base, revision)) for revision in sorted(revisions))
     return candidates
 
 
-def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest) -> set[int]:
-    """Return up to which revision to replay the backup to get what a rollback has lost. In doubt, there are two."""
-    losses = [lost for lost, name in _last_backup_by_loss(catalog, catalog.manifests).items() if name == backup.name]
+def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest, losses: Sequence[LostRevision]) -> set[int]:
+    """Return up to which revision to replay the backup to get what these losses took. In doubt, there are two."""
     reach = catalog.reach(backup)
     if recorded := [lost.revision for lost in losses if lost in catalog.recorded_losses]:
         return {min(max(backup.revision, *recorded), reach)}

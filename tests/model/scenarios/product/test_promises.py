@@ -44,6 +44,20 @@ def fenced_migration(world: Simulation) -> None:
     world.run_until(lambda: world.source.fences)
 
 
+def delete_target_in_phase(world: Simulation, phase: str) -> None:
+    """Run for a minute, and delete the cluster `b` after each reconcile that leaves the migration in this phase."""
+    check_status = world.queue.on_reconciled
+
+    def delete_target(key: Key) -> None:
+        check_status(key)
+        if world.phase("EtcdMigration", MIGRATION) == phase:
+            world.user.delete(CLUSTER, "b")
+
+    world.queue.on_reconciled = delete_target
+    world.run(60)
+    world.queue.on_reconciled = check_status
+
+
 # --- Promise 1: acknowledged data stays reachable
 
 
@@ -186,16 +200,8 @@ def test_tenant_leaves_one_object_outside_its_namespace(world: Simulation) -> No
 @pytest.mark.parametrize("phase", ["Copying", "Switching"])
 def test_deleting_the_target_cancels_a_cutover_although_the_deletion_waits(world: Simulation, phase: str) -> None:
     fenced_migration(world)
-    check_status = world.queue.on_reconciled
-
-    def delete_target(key: Key) -> None:
-        check_status(key)
-        if world.phase("EtcdMigration", MIGRATION) == phase:
-            world.user.delete(CLUSTER, "b")
-
     world.store.patch(CLUSTER, "b", {"metadata": {"finalizers": ["example.com/wait"]}})
-    world.queue.on_reconciled = delete_target
-    world.run(60)
+    delete_target_in_phase(world, phase)
     assert not world.source.fences
 
 
@@ -231,16 +237,7 @@ def test_deleting_the_namespace_of_a_migration_lifts_its_fence(world: Simulation
 @pytest.mark.parametrize("phase", ["Copying", "Verifying"])
 def test_target_that_is_recreated_on_fenced_volumes_says_what_to_do(world: Simulation, phase: str) -> None:
     fenced_migration(world)
-    check_status = world.queue.on_reconciled
-
-    def delete_target(key: Key) -> None:
-        check_status(key)
-        if world.phase("EtcdMigration", MIGRATION) == phase:
-            world.user.delete(CLUSTER, "b")
-
-    world.queue.on_reconciled = delete_target
-    world.run(60)
-    world.queue.on_reconciled = check_status
+    delete_target_in_phase(world, phase)
     assert world.store.get(CLUSTER, "b") is None
     world.user.apply_again(CLUSTER, "b")
     world.settle()

@@ -22,6 +22,10 @@ DAY = 24 * 60
 EAST, WEST, NORTH = "east.ns1", "west.ns2", "north.ns3"
 
 
+def lost_at(minute: int, revision: int) -> tuple[str, ...]:
+    return (LostRevision(cluster_id="a1", revision=revision, time=at(minute)).entry,)
+
+
 def backup_in(
     site: str, minute: int, revision: int, cluster_id: str = "a1", history: tuple[str, ...] = (), **fields: Any
 ) -> StoredBackup:
@@ -236,7 +240,7 @@ def test_backup_with_a_higher_revision_than_a_later_one_is_held(later: tuple[Sto
     assert offered(catalog(*ROLLED_BACK, *later)) == [name_at(60), name_at(120 if later else 90)]
 
 
-LOST = (LostRevision(cluster_id="a1", revision=200, time=at(60)).entry,)
+LOST = lost_at(60, 200)
 OVERTAKEN = (*PRODUCTION, backup_in(EAST, 90, 900, history=LOST))
 
 
@@ -310,7 +314,7 @@ def test_replay_does_not_start_before_an_accepted_rollback() -> None:
 DISCARDED: tuple[StoredBackup | Span | HistoryMarker, ...] = (
     *PRODUCTION,
     segments("a1", 101, 260, 0, 80),
-    *markers((LostRevision(cluster_id="a1", revision=260, time=at(80)).entry,)),
+    *markers(lost_at(80, 260)),
 )
 
 
@@ -366,7 +370,7 @@ def test_discarded_revision_is_replayed_from_the_base_before_the_rollback() -> N
 
 
 def test_recorder_that_came_furthest_decides_what_is_offered() -> None:
-    lagging = markers((LostRevision(cluster_id="a1", revision=210, time=at(70)).entry,))
+    lagging = markers(lost_at(70, 210))
     assert offered_points(catalog(*DISCARDED, *lagging, backup_in(EAST, 90, 900)))[0] == (name_at(60), 260)
 
 
@@ -398,10 +402,6 @@ def test_restore_of_the_recorded_writes_also_returns_those_of_their_base() -> No
 
 
 # --- Several losses
-
-
-def lost_at(minute: int, revision: int) -> tuple[str, ...]:
-    return (LostRevision(cluster_id="a1", revision=revision, time=at(minute)).entry,)
 
 
 def test_keys_that_were_deleted_just_before_a_rollback_are_offered_too() -> None:
