@@ -715,6 +715,17 @@ spec:
                           description: For a sample, the number of all keys that have no lease. Omitted if they
                             could not be counted.
                           type: integer
+                    marks:
+                      description: For a scheduled backup, the marks that show whether etcd has lost an earlier
+                        one's writes. Omitted if unknown.
+                      type: object
+                      properties:
+                        found:
+                          description: Mark that etcd had from the schedule's earlier backups, or 0.
+                          type: integer
+                        left:
+                          description: Mark that this backup left, or 0.
+                          type: integer
                     catalog:
                       description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted
                         if it could not be listed.

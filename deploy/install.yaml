@@ -1545,6 +1545,17 @@ spec:
                           not be counted.
                         type: integer
                     type: object
+                  marks:
+                    description: For a scheduled backup, the marks that show whether etcd has lost an earlier one's
+                      writes. Omitted if unknown.
+                    properties:
+                      found:
+                        description: Mark that etcd had from the schedule's earlier backups, or 0.
+                        type: integer
+                      left:
+                        description: Mark that this backup left, or 0.
+                        type: integer
+                    type: object
                 type: object
               keys:
                 description: Number of keys at status.revision.

@@ -149,13 +149,11 @@ class Lab:
         clock: Callable[[], float] = time.time,
         connect: Callable[[], BackupStore] | None = None,
         history: tuple[str, ...] = (),
-        tag_key: str = "d1",
     ) -> AsyncIterator[Recorder]:
         """Run a recorder, and wait until it has caught up."""
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
-            tag_key=tag_key,
             address=self.endpoint.address,
             certificate=self.certificate(),
             recipients=recipients,
@@ -182,7 +180,7 @@ class Lab:
         await until(is_stored)
         return revision
 
-    async def back_up(self, schedule: str = SCHEDULE) -> BackupManifest:
+    async def back_up(self, schedule: str = SCHEDULE, last_mark: int = 0) -> BackupManifest:
         self.backup_count += 1
         name = scheduled_name(schedule, datetime.now(UTC) + timedelta(minutes=self.backup_count))
         task = Task(
@@ -194,6 +192,8 @@ class Lab:
             endpoints={"m0": self.endpoint.address},
             certificate=self.certificate(),
             verify="Restore",
+            schedule=schedule,
+            last_mark=last_mark,
         )
         await save(task, self.store, self.etcd.client, Progress())
         return await restorable_manifest(self.store, name)

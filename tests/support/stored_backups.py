@@ -17,6 +17,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.etcd.marks import Marks
 
 _PAGE_BYTES = 512
 
@@ -51,6 +52,7 @@ async def save_backup(
             compacted_revision=0,
             keys=keys,
             read_key_ages=read_key_ages,
+            marks=Marks(found=888_000_000, left=888_014_400),
             confirmed=True,
             hash=None,
             first=database,

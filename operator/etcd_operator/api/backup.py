@@ -82,11 +82,22 @@ class KeyAgesStatus(ApiModel):
     """For a sample, the number of all keys that have no lease. Omitted if they could not be counted."""
 
 
+class MarksStatus(ApiModel):
+    """Marks in etcd. A mark is the TTL of a lease without keys, and only a rollback of the volumes lowers it."""
+
+    found: int = 0
+    """Mark that etcd had from the schedule's earlier backups, or 0."""
+    left: int = 0
+    """Mark that this backup left, or 0."""
+
+
 class BackupInternal(ApiModel):
     """What a backup tells its schedule and later restores."""
 
     key_ages: KeyAgesStatus | None = None
     """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
+    marks: MarksStatus | None = None
+    """For a scheduled backup, the marks that show whether etcd has lost an earlier one's writes. Omitted if unknown."""
     catalog: CatalogSummary | None = None
     """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
 

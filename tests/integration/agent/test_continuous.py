@@ -32,6 +32,7 @@ from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.marks import Marks, mark_lease_ids
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
@@ -398,7 +399,9 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
         if has_new_base and number == 0:
             await asyncio.sleep(1.1)
             await lab.back_up()
-    async with lab.recording(tag_key="d2"):  # It cannot check the tags of its predecessor.
+    forged = rpc.LeaseGrantRequest(ID=mark_lease_ids("recorder", SCHEDULE)[0], TTL=9 * 10**9)
+    await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from the recorder.
+    async with lab.recording():
         await lab.wait_until_stored()
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
@@ -440,6 +443,72 @@ async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: 
         await lab.wait_until_stored()
     recording = await read_recording(lab.store, SCHEDULE)
     assert (recording.reach(recording.spans[0].timeline, 1), await stored_lost_revisions(lab)) == (recorded, [recorded])
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+@pytest.mark.parametrize("is_compacted", [False, True])
+async def test_new_recorder_notices_a_rollback_with_the_same_last_write(lab: Lab, is_compacted: bool) -> None:
+    await lab.back_up()
+    await lab.save_volume()
+    async with lab.recording():
+        await lab.put(b"abandoned")
+        recorded = await lab.wait_until_stored(await lab.put(b"heartbeat"))
+    await lab.roll_back_volume()
+    for key in (b"new", b"heartbeat", b"later"):
+        revision = await lab.put(key)
+    if is_compacted:
+        await lab.compact(revision)
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"last"))
+    recording = await read_recording(lab.store, SCHEDULE)
+    assert (recording.reach(recording.spans[0].timeline, 1), await stored_lost_revisions(lab)) == (recorded, [recorded])
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+async def test_backup_finds_the_last_mark_unless_the_volume_was_rolled_back(lab: Lab) -> None:
+    first = await lab.back_up()
+    await lab.save_volume()
+    assert first.marks is not None
+    second = await lab.back_up(last_mark=first.marks.left)
+    assert second.marks is not None
+    assert (second.revision, second.marks.found) == (first.revision, first.marks.left)
+    assert second.marks.left > first.marks.left
+
+    await lab.roll_back_volume()
+    await lab.back_up("other")
+    for _ in range(2):
+        assert (await lab.back_up(last_mark=second.marks.left)).marks == Marks(found=first.marks.left)
+
+
+async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(lab: Lab) -> None:
+    async with lab.recording():
+        for _ in range(4):
+            async with lab.recording() as second:
+                for _ in range(10):
+                    await lab.put(b"key")
+                    await asyncio.sleep(0.1)
+                assert not second.report().problem
+        await lab.wait_until_stored()
+    assert await stored_lost_revisions(lab) == []
+    assert await lab.etcd.client.lease_ids(lab.endpoint) == mark_lease_ids("recorder", SCHEDULE)
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+async def test_full_etcd_is_backed_up_and_recorded_without_new_marks(lab: Lab) -> None:
+    async with lab.recording():
+        for key in (b"first", b"second"):
+            await lab.wait_until_stored(await lab.put(key))
+            before = await lab.back_up()
+        await lab.call(rpc.MaintenanceStub, "Alarm", rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE"))
+        await lab.delete(b"first")
+        await lab.wait_until_stored()
+    assert before.marks is not None
+    for _ in range(2):
+        assert (await lab.back_up(last_mark=before.marks.left)).marks == Marks(found=before.marks.left)
+    async with lab.recording():
+        await lab.delete(b"second")
+        await lab.wait_until_stored()
+    assert await stored_lost_revisions(lab) == []
 
 
 async def test_new_recorder_notices_a_rollback_after_which_another_key_was_deleted(lab: Lab) -> None:

@@ -55,15 +55,13 @@ RECORD = Record(
     lease_ttls={7: 60},
     owners=OwnerRoles(1002, frozenset({"externaletcd.io:owner:red:/registry/"})),
 )
-#: The key with which the tag of `SPAN` was computed.
-TAG_KEY = "0123456789abcdef"
 SPAN = Span(
     timeline=timeline_of("ns", "e1"),
     first_revision=1001,
     last_revision=1001,
     since_ms=1_800_000_000_000,
     until_ms=1_800_000_010_000,
-    tag="20a91ea30c71",
+    mark=888_652_804,
 )
 ANNOUNCEMENT = Announcement(
     request="back-0123abcd",

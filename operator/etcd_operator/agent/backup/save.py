@@ -10,7 +10,7 @@ import contextlib
 import json
 import os
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self
@@ -79,6 +79,8 @@ class Task:
     schedule: str = ""
     #: The fingerprints of earlier backups. The result says which are missing. See `core.backup.presence`.
     expected: Sequence[str] = ()
+    #: The mark that etcd had after the schedule's last backup, or 0. See `core.etcd.marks`.
+    last_mark: int = 0
 
     def owns(self, manifest: BackupManifest) -> bool:
         """Return whether this EtcdBackup, or an earlier EtcdBackup of the same name, wrote the stored backup.
@@ -204,6 +206,8 @@ async def _ensure_stored(task: Task, store: BackupStore, client: EtcdClient, pro
     source = await find_source(
         client, task.members(), cluster_id=task.cluster_id, with_hash=task.verify == "Restore", progress=progress
     )
+    if task.schedule and source.advance_mark:
+        source = replace(source, marks=await source.advance_mark(task.schedule, task.last_mark))
     return await store_snapshot(task, source, store, progress, started_at)
 
 

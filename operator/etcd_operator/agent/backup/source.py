@@ -1,6 +1,7 @@
 """Starts a snapshot on one member and collects its metadata."""
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, fields, replace
 from functools import partial
@@ -15,6 +16,7 @@ from etcd_operator.agent.backup.member_choice import (
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.clients.etcd.keyspace import read_pages, read_pages_breadth_first
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
@@ -22,6 +24,7 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.marks import Marks, mark_lease_ids
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe, Page
 from etcd_operator.core.helper.protocol import ErrorCode
 
@@ -63,12 +66,15 @@ class SnapshotSource:
     total: int
     chunks: AsyncGenerator[Block, None]
     corrupt: bool = False
+    marks: Marks | None = None
     #: Called after the stream has ended. Earlier ages could vouch for keys that the snapshot lacks.
     read_key_ages: Callable[[], Awaitable[KeyAges | None]] | None = None
+    #: `advance_mark` for the member, or None if it has no quorum.
+    advance_mark: Callable[[str, int], Awaitable[Marks | None]] | None = None
 
     def manifest_fields(self) -> dict[str, Any]:
         """Return the fields to copy into the manifest."""
-        stream_fields = ("first", "total", "chunks", "read_key_ages")
+        stream_fields = ("first", "total", "chunks", "read_key_ages", "advance_mark")
         return {field.name: getattr(self, field.name) for field in fields(self) if field.name not in stream_fields}
 
 
@@ -93,7 +99,27 @@ async def find_source(
         source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
-    return replace(source, read_key_ages=partial(read_key_ages, client, members[name], snapshot_keys=source.keys))
+    return replace(
+        source,
+        read_key_ages=partial(read_key_ages, client, members[name], snapshot_keys=source.keys),
+        advance_mark=partial(advance_mark, members[name]) if source.confirmed else None,
+    )
+
+
+async def advance_mark(endpoint: Endpoint, schedule: str, last_mark: int) -> Marks | None:
+    """Read the schedule's mark, and leave one that stands for an open snapshot. Return None if etcd does not respond.
+
+    If etcd has lost `last_mark`, it gets no new one. That would hide the loss if this backup then failed.
+    """
+    lease_ids, marks = mark_lease_ids("backup", schedule), None
+    try:
+        async with HistoryReader(endpoint) as reader:
+            marks = Marks(found=await reader.read_mark(lease_ids))
+            if marks.found >= last_mark:
+                marks = replace(marks, left=await reader.leave_mark(lease_ids, time.time()))
+    except EtcdError as error:
+        print(f"Cannot leave a mark in etcd: {error!r}", flush=True)
+    return marks
 
 
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys: int) -> KeyAges | None:

@@ -3,29 +3,21 @@
 Events have no time, so a revision is stamped on arrival. That is a good estimate only while the watch keeps up. The
 recorder therefore *confirms* every second that it has all acknowledged writes. If confirmations pause while etcd
 accepts writes, no segment covers that period. Its revisions can then be restored only by their numbers.
-
-Rolled-back volumes reuse revisions. A new recorder must notice that without decrypting a segment, so each segment's
-name has a *tag*: a hash of its last revision's fingerprint. The hash has a key, so that it reveals no value.
 """
 
-import hmac
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import TAG_CHARS, Segment, Span
-from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision, has_put
+from etcd_operator.core.continuous.segments import Segment, Span
+from etcd_operator.core.etcd.fingerprint import can_be_same_revision
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
 #: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
 #: therefore lack the writes of the last seconds before it.
 MAX_DELAY_MS: Final = 5000
-#: A tag begins with this many characters that identify its key.
-_KEY_ID_CHARS: Final = 4
-#: A tag ends with one of these, because a compaction can remove a revision without a put, but no other.
-_PUT_MARK, _DELETION_MARK = "1", "0"
 
 
 class Cutter:
@@ -33,7 +25,7 @@ class Cutter:
 
     Args:
         last_revision: The revision that precedes the first segment.
-        last_tag: The tag with which that revision was stored, or "". It is ignored if it has another `tag_key`.
+        mark: The mark that etcd has had since that revision, or 0. The caller updates it. See `core.etcd.marks`.
         emit: Receives each finished segment and its content.
     """
 
@@ -45,15 +37,12 @@ class Cutter:
         interval_ms: int,
         recipients: Sequence[str],
         emit: Callable[[Segment, bytes], None],
-        tag_key: str = "",
-        last_tag: str = "",
+        mark: int = 0,
     ) -> None:
         self.timeline = timeline
         self.last_revision = last_revision
+        self.mark = mark
         self._last_fingerprint: int | None = None
-        self._tag_key = tag_key
-        self._key_id = self._hash("key")[:_KEY_ID_CHARS]
-        self._stored_tag = last_tag if last_tag.startswith(self._key_id) else ""
         #: The last time at which the recorder had all acknowledged writes, or 0.
         self._confirmed_ms = 0
         self._confirmed_revision = last_revision
@@ -87,14 +76,9 @@ class Cutter:
 
     def is_next(self, change: Change) -> bool:
         """Whether the change continues the history that has been added."""
-        return change.revision == self.last_revision + 1 and self._can_end_with(change.previous_fingerprint)
-
-    def _can_end_with(self, fingerprint: int) -> bool:
-        if self._last_fingerprint is not None:
-            return can_be_same_revision(self._last_fingerprint, fingerprint)
-        if fingerprint == UNKNOWN_FINGERPRINT:
-            return not self._stored_tag.endswith(_PUT_MARK)
-        return self._stored_tag in ("", self._tag_of(fingerprint))
+        last = self._last_fingerprint
+        has_same_writes = last is None or can_be_same_revision(last, change.previous_fingerprint)
+        return change.revision == self.last_revision + 1 and has_same_writes
 
     def add(self, record: Record) -> None:
         """Append the next revision."""
@@ -140,15 +124,8 @@ class Cutter:
             last_revision=self.last_revision,
             since_ms=self._since_ms if is_timed else 0,
             until_ms=until_ms if is_timed else 0,
-            tag=self._stored_tag if self._last_fingerprint is None else self._tag_of(self._last_fingerprint),
+            mark=self.mark,
         )
-
-    def _tag_of(self, fingerprint: int) -> str:
-        hashes = self._key_id + self._hash(str(fingerprint))
-        return hashes[: TAG_CHARS - 1] + (_PUT_MARK if has_put(fingerprint) else _DELETION_MARK)
-
-    def _hash(self, text: str) -> str:
-        return hmac.digest(self._tag_key.encode(), text.encode(), "sha256").hex()
 
     def _cut(self, until_ms: int, now_ms: int) -> None:
         self._emit(*self._encoder.finish(self._span(until_ms)))

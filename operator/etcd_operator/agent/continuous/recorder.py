@@ -52,12 +52,13 @@ from etcd_operator.core.continuous.segments import (
     timeline_of,
 )
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.marks import mark_lease_ids
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 
 CONFIRM_SECONDS: Final = 1.0
-#: The least time between two lists of the roles, each of which is a Raft entry. A revision can wait this long for one.
-OWNERS_SECONDS: Final = 0.1
+#: The least time between two batches of revisions. Each costs three Raft entries: a list of the roles, and a new mark.
+BATCH_SECONDS: Final = 0.25
 RETRY_SECONDS: Final = 1.0
 STORE_RETRY_SECONDS: Final = 5.0
 #: The store's client retries for minutes before it reports an error. The report names the store after this time.
@@ -123,6 +124,7 @@ class Recorder:
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
+        self._mark_ids = mark_lease_ids("recorder", task.schedule)
         #: The history entries of the recorded revisions that etcd has lost.
         self._lost_entries: set[str] = set()
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
@@ -196,14 +198,15 @@ class Recorder:
         async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
             cluster_id, revision = await reader.head()
             timeline = timeline_of(self._task.namespace, hex_id(cluster_id))
-            cutter = self._cutter_for(timeline, await reader.oldest_revision(revision), revision)
+            oldest_revision = await reader.oldest_revision(revision)
+            cutter = self._cutter_for(timeline, oldest_revision, revision, await reader.read_mark(self._mark_ids))
             has_advanced = asyncio.Event()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
 
-    def _cutter_for(self, timeline: str, oldest_revision: int, revision: int) -> Cutter:
-        """Return the cutter that continues the timeline, for which etcd has these revisions. Raises `EtcdError`."""
+    def _cutter_for(self, timeline: str, oldest_revision: int, revision: int, mark: int) -> Cutter:
+        """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
         if cluster_id_of(timeline) in self._foreign_ids:
             cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
             raise EtcdError(ErrorKind.OTHER, f"{cause}. To record, change the store's prefix or path")
@@ -213,12 +216,12 @@ class Recorder:
             # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
             self._start_after(
-                timeline, recording.last_revision(timeline) or start_revision, recording.last_tag(timeline)
+                timeline, recording.last_revision(timeline) or start_revision, recording.last_mark(timeline)
             )
         assert self._cutter is not None
         recorded = self._cutter.last_revision
-        if revision < recorded:
-            self._mark_as_lost(self._cutter)
+        if revision < recorded or mark < self._cutter.mark:
+            self._note_loss(self._cutter)
         is_lost = self._is_lost(self._cutter)  # etcd's next revisions must not follow the stored ones then.
         if is_lost and revision <= recorded:
             cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
@@ -236,7 +239,7 @@ class Recorder:
         last = cluster_id_of(cutter.timeline), cutter.last_revision
         return any((lost.cluster_id, lost.revision) == last for lost in lost_revisions(self._lost_entries))
 
-    def _mark_as_lost(self, cutter: Cutter) -> None:
+    def _note_loss(self, cutter: Cutter) -> None:
         """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
         if self._is_lost(cutter):
             return
@@ -254,9 +257,10 @@ class Recorder:
     def _skip_to(self, revision: int) -> None:
         assert self._cutter is not None
         print(f"Revisions {self._cutter.last_revision + 1} to {revision} are not recorded.", flush=True)
-        self._start_after(self._cutter.timeline, revision)
+        # The mark still stands for the writes before the gap, unless their loss is already known.
+        self._start_after(self._cutter.timeline, revision, 0 if self._is_lost(self._cutter) else self._cutter.mark)
 
-    def _start_after(self, timeline: str, revision: int, tag: str = "") -> None:
+    def _start_after(self, timeline: str, revision: int, mark: int) -> None:
         if self._cutter:
             self._cutter.flush(self._now_ms())
         self._lease_ttls.clear()
@@ -266,23 +270,23 @@ class Recorder:
             interval_ms=int(self._task.interval_seconds * 1000),
             recipients=self._task.recipients,
             emit=self._enqueue,
-            tag_key=self._task.tag_key,
-            last_tag=tag,
+            mark=mark,
         )
 
     async def _follow(
         self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
     ) -> None:
-        owners, owners_due = OwnerRoles(), 0.0
+        owners, batch_due = OwnerRoles(), 0.0
         try:
             async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
                 async for change in changes:
                     self._check_continuity(cutter, change)
                     lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
                     if owners.revision < change.revision:
-                        await asyncio.sleep(owners_due - time.monotonic())
+                        await asyncio.sleep(batch_due - time.monotonic())
                         owners = await reader.owners(cluster_id)
-                        owners_due = time.monotonic() + OWNERS_SECONDS
+                        await self._leave_mark(reader, cutter)
+                        batch_due = time.monotonic() + BATCH_SECONDS
                     cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls, owners=owners))
                     has_advanced.set()
                     if self._is_backlog_full():
@@ -292,12 +296,17 @@ class Recorder:
                 self._skip_to(head[1])
             raise
 
+    async def _leave_mark(self, reader: HistoryReader, cutter: Cutter) -> None:
+        """Leave a mark that stands for all revisions so far. Until a loss is stored, the old mark is its only proof."""
+        if not any(marker.entry in self._lost_entries for marker in self._unstored_history):
+            cutter.mark = await reader.leave_mark(self._mark_ids, self._clock()) or cutter.mark
+
     def _check_continuity(self, cutter: Cutter, change: Change) -> None:
         """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""
         if cutter.is_next(change):
             return
         if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
-            self._mark_as_lost(cutter)
+            self._note_loss(cutter)
         raise EtcdError(ErrorKind.COMPACTED, f"revision {change.revision} does not continue the recorded history")
 
     async def _lease_ttl(self, reader: HistoryReader, lease_id: int) -> int:

@@ -1,4 +1,4 @@
-"""Reads etcd's revisions from a watch. All methods can raise `EtcdError`."""
+"""Reads etcd's revisions from a watch, and reads and leaves marks. All methods can raise `EtcdError`."""
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
@@ -16,6 +16,7 @@ from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, fingerprint_of
+from etcd_operator.core.etcd.marks import next_mark
 from etcd_operator.core.etcd.model import Endpoint
 
 #: etcd splits a watch response at its `max-request-bytes`, which users can raise.
@@ -24,7 +25,9 @@ _MAX_MESSAGE_BYTES: Final = 256 * 2**20
 _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 4 * 2**20))
 #: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
-_READ_TIMEOUT_SECONDS: Final = 5.0
+_TIMEOUT_SECONDS: Final = 5.0
+#: Two pods of a schedule can replace the same mark at once, for example during a rollout of the recorder.
+_MARK_ATTEMPTS: Final = 5
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,7 +56,7 @@ def _etcd_errors() -> Iterator[None]:
 
 
 class HistoryReader:
-    """A connection to the etcd that is recorded."""
+    """A connection to the etcd that is recorded or backed up."""
 
     def __init__(self, endpoint: Endpoint) -> None:
         self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
@@ -70,7 +73,7 @@ class HistoryReader:
         """Return the cluster ID and the revision. A quorum confirms that no acknowledged write has a higher one."""
         with _etcd_errors():
             request = rpc.RangeRequest(key=b"\0", count_only=True)
-            header = (await self._keys.Range(request, timeout=_READ_TIMEOUT_SECONDS)).header
+            header = (await self._keys.Range(request, timeout=_TIMEOUT_SECONDS)).header
         return header.cluster_id, header.revision
 
     async def oldest_revision(self, present_revision: int) -> int:
@@ -91,7 +94,7 @@ class HistoryReader:
         try:
             with _etcd_errors():
                 request = rpc.RangeRequest(key=b"\0", count_only=True, revision=revision)
-                await self._keys.Range(request, timeout=_READ_TIMEOUT_SECONDS)
+                await self._keys.Range(request, timeout=_TIMEOUT_SECONDS)
         except EtcdError as error:
             if error.kind != ErrorKind.COMPACTED:
                 raise
@@ -102,13 +105,38 @@ class HistoryReader:
         """Return the seconds for which a lease was granted, or 0 if it has ended."""
         with _etcd_errors():
             request = rpc.LeaseTimeToLiveRequest(ID=lease_id)
-            return int((await self._leases.LeaseTimeToLive(request, timeout=_READ_TIMEOUT_SECONDS)).grantedTTL)
+            return int((await self._leases.LeaseTimeToLive(request, timeout=_TIMEOUT_SECONDS)).grantedTTL)
+
+    async def read_mark(self, lease_ids: Sequence[int]) -> int:
+        """Return the newest mark with one of these IDs, or 0. This needs a leader. See `core.etcd.marks`."""
+        return max(await asyncio.gather(*map(self.granted_ttl, lease_ids)))
+
+    async def leave_mark(self, lease_ids: Sequence[int], now_seconds: float) -> int:
+        """Replace the oldest mark with a new one, and return that. Return 0 if an alarm or a client prevents it."""
+        for _ in range(_MARK_ATTEMPTS):
+            try:
+                return await self._replace_mark(lease_ids, now_seconds)
+            except EtcdError as error:
+                if error.kind in (ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
+                    return 0
+                if error.kind not in (ErrorKind.NOT_FOUND, ErrorKind.ALREADY_EXISTS):
+                    raise
+        return 0
+
+    async def _replace_mark(self, lease_ids: Sequence[int], now_seconds: float) -> int:
+        marks = await asyncio.gather(*map(self.granted_ttl, lease_ids))
+        oldest, lease_id = min(zip(marks, lease_ids, strict=True))
+        grant = rpc.LeaseGrantRequest(ID=lease_id, TTL=next_mark(max(marks), now_seconds))
+        with _etcd_errors():
+            if oldest:
+                await self._leases.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease_id), timeout=_TIMEOUT_SECONDS)
+            return int((await self._leases.LeaseGrant(grant, timeout=_TIMEOUT_SECONDS)).TTL)
 
     async def owners(self, cluster_id: int) -> OwnerRoles:
         """List the owner roles. The request is a Raft entry, so the result is exact for the revision in its header."""
         with _etcd_errors():
             list_roles = self._channel.unary_unary("/etcdserverpb.Auth/RoleList")
-            content = await list_roles(rpc.AuthRoleListRequest().SerializeToString(), timeout=_READ_TIMEOUT_SECONDS)
+            content = await list_roles(rpc.AuthRoleListRequest().SerializeToString(), timeout=_TIMEOUT_SECONDS)
         response = parse_response(RoleList, content)
         if response.header.cluster_id != cluster_id:
             raise EtcdError(ErrorKind.UNAVAILABLE, "another etcd cluster responded")

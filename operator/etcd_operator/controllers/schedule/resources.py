@@ -62,20 +62,18 @@ def destination_digest(schedule: EtcdBackupSchedule) -> str:
 
 
 def recorder_deployment(
-    schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str], tag_key: str
+    schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str]
 ) -> Manifest:
     """Build the Deployment.
 
     Args:
         url: That of the cluster's client Service, which stays the same in all operations.
         history: The history entries to store. A switch to other data starts a new pod, while the members start.
-        tag_key: See `RecorderTask`.
     """
     spec, metadata, has_tls = schedule.spec, _metadata(schedule, cluster), url.startswith("https://")
     task = RecorderTask(
         namespace=schedule.metadata.namespace,
         schedule=schedule.metadata.name,
-        tag_key=tag_key,
         cluster=spec.cluster_ref.name,
         address=url.partition("://")[2],
         certificate=ETCD_CLIENT_PATH if has_tls else "",

@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.helper.protocol import data_name
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
@@ -42,6 +43,7 @@ class BackupManifest:
         revision, keys: Revision and key count when the snapshot was requested.
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
         key_ages: Measured just after the snapshot. None if they are unknown.
+        marks: None unless it is a scheduled backup that could read its schedule's mark.
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.
@@ -70,6 +72,7 @@ class BackupManifest:
     completed_at: str
     namespace: str = ""
     key_ages: KeyAges | None = None
+    marks: Marks | None = None
     hash: KeysHash | None = None
     corrupt: bool = False
     history: tuple[str, ...] = ()
@@ -120,6 +123,8 @@ class BackupManifest:
                 values["key_ages"] = KeyAges(
                     keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"]), total=total
                 )
+            if marks := data.get("marks"):
+                values["marks"] = Marks(found=int(marks["found"]), left=int(marks["left"]))
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
             parse_timestamp(manifest.started_at)

@@ -21,6 +21,7 @@ from etcd_operator.core.backup.restore_history import (
     restored_revision,
     source_cluster_ids,
 )
+from etcd_operator.core.etcd.marks import Marks
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
@@ -42,6 +43,7 @@ class Contents:
     keys: int | None = None
     revision: int | None = None
     key_ages: KeyAges | None = None
+    marks: Marks | None = None
     started_at: datetime | None = None
     completed_at: datetime | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
@@ -78,6 +80,13 @@ class Contents:
             return False
         is_comparable = self.completed_at < later.started_at and later.is_confirmed and not self.is_corrupt
         return is_comparable and self.cluster_id == later.cluster_id and self.revision > later.revision
+
+    def lacks_mark_of(self, earlier: "Contents") -> bool:
+        """Return whether etcd had lost the mark of an earlier backup of the same schedule. See `core.etcd.marks`."""
+        if not (self.marks and self.started_at and earlier.marks and earlier.completed_at):
+            return False
+        is_comparable = earlier.completed_at < self.started_at and earlier.cluster_id == self.cluster_id
+        return is_comparable and self.marks.found < earlier.marks.newest
 
     def precedes(self, lost: LostRevision) -> bool:
         """Return whether this backup was taken from that etcd cluster before it lost the revision."""
@@ -128,14 +137,14 @@ class Contents:
 class Succession:
     """The result of comparing a series of backups."""
 
-    #: The best of the held backups for each etcd cluster ID, oldest first. Each rollback of the volumes starts a new
-    #: count, and the last backup before it is included. Empty if no backup is held.
+    #: The best of the held backups for each etcd cluster ID, oldest first. Each loss of most keys and each rollback
+    #: of the volumes starts a new count. The last backup before a rollback is included. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
     #: Names of backups that are held only because of a rollback of the volumes.
     only_rolled_back: frozenset[str] = frozenset()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
-    #: Names of backups that later comparisons depend on. They must not expire.
+    #: Names of backups that later comparisons depend on, or that no comparison can cover. They must not expire.
     references: frozenset[str] = frozenset()
 
 
@@ -172,11 +181,12 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
+    references |= _find_unmarked(series)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
     rolled_back, with_lost_keys = find_rolled_back(series), _find_with_lost_keys(series, related_ids)
     best = set[Contents]()
-    for part in _split_at_rollbacks(series):
+    for part in _split_at_losses(series):
         held = [backup for backup in part if backup.name in rolled_back or backup.name in with_lost_keys]
         # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
         best.update(_best_by_cluster_id(held, deficient), _best_by_cluster_id(held, deficient | unchecked))
@@ -210,6 +220,25 @@ def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
         elif earlier:
             names.add(earlier[-1].name)
     return names
+
+
+def find_lost_marks(backups: Sequence[Contents], known: Sequence[LostRevision]) -> list[LostRevision]:
+    """Return the revisions of the backups whose mark the next one did not find, unless a `known` loss explains that.
+
+    The backups are those of one schedule, oldest first.
+    """
+    losses: list[LostRevision] = []
+    checked = [(index, backup) for index, backup in enumerate(backups) if backup.marks]
+    for (start, earlier), (end, later) in pairwise(checked):
+        if later.lacks_mark_of(earlier) and not _has_loss_between(earlier, later, known):
+            # A backup without a quorum reads no mark, so it can be from either side of the rollback.
+            between = [item for item in backups[start:end] if item.cluster_id == earlier.cluster_id]
+            losses += (
+                LostRevision(cluster_id=item.cluster_id, revision=_revision(item), time=item.started_at)
+                for item in dict.fromkeys((earlier, max(between, key=_revision)))
+                if item.started_at
+            )
+    return losses
 
 
 def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
@@ -275,16 +304,32 @@ def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
     return names
 
 
-def _split_at_rollbacks(series: Sequence[Contents]) -> list[list[Contents]]:
+def _split_at_losses(series: Sequence[Contents]) -> list[list[Contents]]:
     """A backup cannot stand in for one in another part, however many keys it has."""
     losses = lost_revisions({entry for backup in series for entry in backup.history})
     parts = [[series[0]]]
     for backup, following in pairwise(series):
-        has_loss_between = any(backup.precedes(lost) and not following.precedes(lost) for lost in losses)
-        if has_loss_between or backup.is_ahead_of(following):
+        is_rolled_back = _has_loss_between(backup, following, losses) or backup.is_ahead_of(following)
+        if is_rolled_back:
             parts.append([])
         parts[-1].append(following)
     return parts
+
+
+def _has_loss_between(earlier: Contents, later: Contents, losses: Iterable[LostRevision]) -> bool:
+    return any(earlier.precedes(lost) and not later.precedes(lost) for lost in losses)
+
+
+def _find_unmarked(series: Sequence[Contents]) -> set[str]:
+    """Return the names of the backups that could leave no mark, as during an alarm or without a quorum.
+
+    No later backup can show that etcd still has their writes. Of several with the same revision, the last one counts.
+    """
+    return {
+        backup.name
+        for backup, following in pairwise(series)
+        if not (backup.marks and backup.marks.left) and backup.revision not in (None, following.revision)
+    }
 
 
 def _was_restored(lost: LostRevision, later: Sequence[Contents], history: frozenset[str]) -> bool:

@@ -7,13 +7,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, Self
 
 CHECKSUM_CHARS: Final = 32
-TAG_CHARS: Final = 12
 _FOLDER_SUFFIX: Final = ".segments"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _REVISIONS: Final = r"([a-z0-9-]{1,63}\.[0-9a-f]{1,16})\.(\d{19})-(\d{19})"
 _SEGMENT_NAME: Final = re.compile(
     rf"{_REVISIONS}\.(\d{{1,13}})-(\d{{1,13}})\.([0-9a-f]{{{CHECKSUM_CHARS}}})"
-    rf"(?:-([0-9a-f]{{{TAG_CHARS}}}))?\.zst(\.age)?",
+    r"(?:-(\d{1,10}))?\.zst(\.age)?",
     re.ASCII,
 )
 _INVALID_NAME: Final = re.compile(rf"{_REVISIONS}\.(\d{{1,13}})\.invalid", re.ASCII)
@@ -61,7 +60,7 @@ class Span:
             `first_revision`. It shows that etcd was idle.
         since_ms, until_ms: Unix times in milliseconds. Both are 0 if the recorder caught up on the revisions later, so
             that their times are unknown.
-        tag: Lets a new recorder check that etcd still has the same last revision, or "". See `agent.continuous.cutter`.
+        mark: The mark that the recorder left in etcd after the last revision, or 0. See `core.etcd.marks`.
     """
 
     timeline: str
@@ -69,7 +68,7 @@ class Span:
     last_revision: int
     since_ms: int = 0
     until_ms: int = 0
-    tag: str = field(default="", compare=False)
+    mark: int = field(default=0, compare=False)
 
     @property
     def is_timed(self) -> bool:
@@ -99,15 +98,15 @@ class Segment:
     @property
     def name(self) -> str:
         suffix = ".age" if self.is_encrypted else ""
-        hashes = f"{self.checksum}-{self.span.tag}" if self.span.tag else self.checksum
-        return f"{_revision_range(self.span)}.{self.span.since_ms}-{self.span.until_ms}.{hashes}.zst{suffix}"
+        trailer = f"{self.checksum}-{self.span.mark}" if self.span.mark else self.checksum
+        return f"{_revision_range(self.span)}.{self.span.since_ms}-{self.span.until_ms}.{trailer}.zst{suffix}"
 
     @classmethod
     def parse(cls, name: str) -> Self | None:
         """Return None if the file is not a segment."""
         if (match := _SEGMENT_NAME.fullmatch(name)) is None:
             return None
-        span = replace(_matched_span(match), until_ms=int(match[5]), tag=match[7] or "")
+        span = replace(_matched_span(match), until_ms=int(match[5]), mark=int(match[7] or 0))
         is_valid = span.is_plausible and span.since_ms <= span.until_ms
         return cls(span=span, checksum=match[6], is_encrypted=bool(match[8])) if is_valid else None
 
@@ -190,9 +189,9 @@ class Recording:
         """Return the highest recorded revision, whether or not it can be replayed, or 0 if there is none."""
         return max((span.last_revision for span in self.of_timeline(timeline)), default=0)
 
-    def last_tag(self, timeline: str) -> str:
-        """Return the tag of `last_revision`, or "" if it has none."""
-        return _last_tag(self.of_timeline(timeline))
+    def last_mark(self, timeline: str) -> int:
+        """Return the mark of `last_revision`, or 0 if it has none."""
+        return _last_mark(self.of_timeline(timeline))
 
     def reach(self, timeline: str, revision: int) -> int:
         """Return the highest revision to which a replay can advance from `revision`."""
@@ -221,15 +220,15 @@ def _join(spans: Iterable[Span]) -> list[Span]:
                 last_revision=max(joined[-1].last_revision, span.last_revision),
                 since_ms=min(joined[-1].since_ms, span.since_ms),
                 until_ms=max(joined[-1].until_ms, span.until_ms),
-                tag=_last_tag((joined[-1], span)),
+                mark=_last_mark((joined[-1], span)),
             )
         else:
             joined.append(span)
     return joined
 
 
-def _last_tag(spans: Iterable[Span]) -> str:
-    return max(((span.last_revision, span.tag) for span in spans), default=(0, ""))[1]
+def _last_mark(spans: Iterable[Span]) -> int:
+    return max(((span.last_revision, span.mark) for span in spans), default=(0, 0))[1]
 
 
 def _continues(earlier: Span, later: Span) -> bool:

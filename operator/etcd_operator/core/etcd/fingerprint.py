@@ -26,12 +26,8 @@ def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes]) -> int:
     return checksum | _PUT_BIT if puts else checksum & ~_PUT_BIT
 
 
-def has_put(fingerprint: int) -> bool:
-    return bool(fingerprint & _PUT_BIT)
-
-
 def can_be_same_revision(first: int, second: int) -> bool:
     """Return whether two fingerprints can stand for the same writes."""
     if UNKNOWN_FINGERPRINT in (first, second):
-        return not has_put(first) and not has_put(second)
+        return not (first | second) & _PUT_BIT
     return first == second

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from etcd_operator.agent.store.errors import StoreError
 from model.scenarios.builders_schedule import (
     CLUSTER,
     FROM_SCHEDULE,
@@ -435,3 +436,92 @@ def test_quorum_recovery_from_a_rolled_back_volume_keeps_the_backup_with_the_los
     run_schedule(world, 4)
     assert lost in world.bucket.backups
     assert last_backup(world).cluster_id != world.bucket.backups[lost].manifest.cluster_id
+
+
+# --- A rollback that only the marks show
+
+
+def roll_back_unobserved(world: Simulation, roll_back: Callable[[], object]) -> None:
+    """Let clients write past the lost revisions while neither the operator nor a recorder runs."""
+    world.faults.stop_operator()
+    world.recorders.hang = True
+    roll_back()
+    overtake(world)
+    world.faults.compact_behind_recorder("a")
+    world.faults.repair_operator()
+
+
+def test_unobserved_rollback_holds_the_last_backup(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    keys = world.keys("a")
+    roll_back_unobserved(world, roll_back)
+    assert_held(world, held)
+    assert restore(world, FROM_SCHEDULE) == "Failed"
+    assert restore(world, printed_source(world), "a-chosen") == "Completed"
+    run_schedule(world, 2)
+    assert (world.keys("a"), is_paused(world)) == (keys, False)
+
+
+def test_each_unobserved_rollback_needs_its_own_acceptance(world: Simulation) -> None:
+    start(world, keep_last=1)
+    for _ in range(2):
+        held, roll_back = back_up_later_writes(world)
+        roll_back_unobserved(world, roll_back)
+        assert_held(world, held)
+        accept_as_printed(world)
+        run_schedule(world, 2)
+        assert (is_paused(world), held in world.bucket.backups) == (False, False)
+
+
+def test_unobserved_rollback_holds_the_recorded_writes(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    held, roll_back = last_backup(world).name, world.faults.snapshot_volumes("a")
+    world.user.fill("a", 20)
+    world.run(10, seconds=3)
+    keys = world.keys("a")
+    roll_back_unobserved(world, roll_back)
+    assert_held(world, held)
+    assert restore(world, printed_source(world)) == "Completed"
+    assert world.keys("a") == keys
+
+
+@pytest.mark.parametrize("event", ["failed backups", "manual backup", "new prefix"])
+def test_unobserved_rollback_is_not_hidden(world: Simulation, event: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    roll_back_unobserved(world, roll_back)
+    if event == "failed backups":
+        with monkeypatch.context() as patches:
+            patches.setattr(world.bucket, "write", refuse_upload)
+            world.wait_for_scheduled_backups(2)
+        assert last_backup(world).name == held
+    elif event == "manual backup":
+        world.user.back_up("a-manual")
+        world.settle()
+    else:
+        world.user.edit(*SCHEDULE, store={"s3": {"prefix": "other"}})
+    assert_held(world, held)
+
+
+async def refuse_upload(*_: object) -> None:
+    raise StoreError("The bucket is full.")
+
+
+def test_backup_without_a_quorum_outlasts_an_unobserved_rollback(world: Simulation) -> None:
+    start(world, keep_last=1)
+    world.user.edit(*CLUSTER, members=3)
+    run_schedule(world)
+    roll_back = world.faults.snapshot_volumes("a")
+    world.user.fill("a", 20)
+    world.faults.hang_members(["a-1", "a-2"])
+    world.wait_for_scheduled_backups(1)
+    unmarked = last_backup(world)
+    assert not unmarked.confirmed
+    roll_back_unobserved(world, roll_back)
+    run_schedule(world, 3)
+    assert (unmarked.name in world.bucket.backups, is_paused(world)) == (True, False)
+
+    world.user.accept_last_backup("a")
+    run_schedule(world)
+    assert unmarked.name not in world.bucket.backups

@@ -7,14 +7,14 @@ import asyncio
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
-from typing import Any
+from typing import Any, cast
 
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.recorder import LIST_SECONDS, Recorder
 from etcd_operator.agent.store.errors import StoreError
-from etcd_operator.clients.etcd.history import Change
+from etcd_operator.clients.etcd.history import Change, HistoryReader
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import timeline_of
@@ -28,6 +28,7 @@ from etcd_operator.core.kube.names import CLIENT_OF, PURPOSE_LABEL, Manifest
 from model.simulator.etcd import Data
 from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
 from model.simulator.product.backup_store import ObjectStore
+from model.simulator.product.marks import MarkLeases
 from support.manifests import is_terminating
 
 
@@ -43,7 +44,7 @@ class SteppedRecorder(Recorder):
     was_connected = False
     listed_at = 0.0
 
-    async def step(self, data: Data | None, oldest_revision: int) -> None:
+    async def step(self, data: Data | None, oldest_revision: int, marks: MarkLeases) -> None:
         """Receive the committed entries of the member that the Service leads to, if any, and store the segments."""
         if self._recording is None or self._clock() - self.listed_at >= LIST_SECONDS:
             self.listed_at = self._clock()
@@ -53,7 +54,7 @@ class SteppedRecorder(Recorder):
         self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
         if data is not None:
             try:
-                self._receive(data, oldest_revision)
+                await self._receive(data, oldest_revision, cast(HistoryReader, marks.reader(data)))
             except EtcdError as error:
                 self._etcd_problem = f"Cannot watch etcd: {error}."
         elif self._cutter:
@@ -64,16 +65,18 @@ class SteppedRecorder(Recorder):
         except StoreError as error:
             await self._pause_after(error)
 
-    def _receive(self, data: Data, oldest_revision: int) -> None:
+    async def _receive(self, data: Data, oldest_revision: int, reader: HistoryReader) -> None:
         timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
-        cutter = self._cutter_for(timeline, oldest_revision, data.revision)
+        mark = await reader.read_mark(self._mark_ids)
+        cutter = self._cutter_for(timeline, oldest_revision, data.revision, mark)
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:
             self._skip_to(data.revision)
-            cutter = self._cutter_for(timeline, oldest_revision, data.revision)
+            cutter = self._cutter_for(timeline, oldest_revision, data.revision, mark)
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
-        for revision in range(cutter.last_revision + 1, data.revision + 1):
+        first_revision = cutter.last_revision + 1
+        for revision in range(first_revision, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]
             change = Change(
                 revision=revision,
@@ -83,6 +86,8 @@ class SteppedRecorder(Recorder):
                 previous_fingerprint=_fingerprint_at(data, revision - 1),
             )
             self._check_continuity(cutter, change)
+            if revision == first_revision:
+                await self._leave_mark(reader, cutter)
             cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}, owners=owners))
         cutter.confirm(self._now_ms())
 
@@ -99,7 +104,8 @@ def _fingerprint_at(data: Data, revision: int) -> int:
 class Recorders:
     """The Deployment controller and the kubelet for recorders."""
 
-    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
+    def __init__(self, kubernetes: Controllers, bucket: ObjectStore, marks: MarkLeases) -> None:
+        self._marks = marks
         self._kubernetes = kubernetes
         self._store = kubernetes.store
         self._bucket = bucket
@@ -132,7 +138,7 @@ class Recorders:
                 recorder.was_connected = False
             else:
                 data = self._served_data(pod["metadata"]["labels"][CLIENT_OF])
-                run_async(recorder.step(data, self._oldest_revision(data) if data else 0))
+                run_async(recorder.step(data, self._oldest_revision(data) if data else 0, self._marks))
 
     def _oldest_revision(self, data: Data) -> int:
         restored_entries = len(self._kubernetes.etcd.restored.get(data.cluster_id, ())) if data.compacted else 0

@@ -22,6 +22,7 @@ from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
@@ -35,6 +36,7 @@ from model.simulator.product.backup_store import ObjectStore, no_blocks
 from model.simulator.product.continuous import run_async
 from model.simulator.product.downloads import Downloads
 from model.simulator.product.key_restores import KeyRestores
+from model.simulator.product.marks import MarkLeases
 from model.simulator.restores import Backup
 from model.simulator.store import Store
 from support.helpers import agent_error, agent_result
@@ -73,8 +75,15 @@ class Jobs:
     """Runs every Job. A pod starts in one pass and finishes in the next."""
 
     def __init__(
-        self, store: Store, etcd: Etcd, bucket: ObjectStore, downloads: Downloads, key_restores: KeyRestores
+        self,
+        store: Store,
+        etcd: Etcd,
+        bucket: ObjectStore,
+        downloads: Downloads,
+        key_restores: KeyRestores,
+        marks: MarkLeases,
     ) -> None:
+        self._marks = marks
         self._downloads = downloads
         self._key_restores = key_restores
         self._store = store
@@ -240,6 +249,11 @@ class Jobs:
                     cast(EtcdClient, reader), members[process.name], snapshot_keys=len(entries)
                 )
 
+        async def advance_mark(schedule: str, last_mark: int) -> Marks | None:
+            clock = SimpleNamespace(time=self._store.now.timestamp)
+            with patch.multiple(source, HistoryReader=lambda _: self._marks.reader(data), time=clock):
+                return await source.advance_mark(members[process.name], schedule, last_mark)
+
         content = Backup(
             entries,
             data.revision,
@@ -259,6 +273,7 @@ class Jobs:
             compacted_revision=0,
             keys=len(entries),
             read_key_ages=read_key_ages,
+            advance_mark=advance_mark if self._etcd.is_ready(process) else None,
             confirmed=self._etcd.is_ready(process),
             hash=None,
             first=file,

@@ -98,16 +98,11 @@ def test_first_confirmation_is_stored_at_once_after_catching_up() -> None:
     assert [(span.last_revision, span.until_ms) for span in history.recording.spans] == [(3, 0), (3, START_MS)]
 
 
-@pytest.mark.parametrize("is_new_recorder", [False, True])
 @pytest.mark.parametrize("is_put", [False, True])
-def test_only_a_deletion_can_have_been_compacted_away(is_new_recorder: bool, is_put: bool) -> None:
+def test_only_a_deletion_can_have_been_compacted_away(is_put: bool) -> None:
     history = History()
     cutter, fingerprint = history.cutter, fingerprint_of([b"put"] * is_put, [b"key"])
     change = Change(revision=2, events=b"", lease_ids=(), fingerprint=fingerprint)
     cutter.add(Record(change=change, arrived_ms=START_MS, lease_ttls={}))
-    cutter.flush(START_MS)
-    if is_new_recorder:
-        tag = history.recording.last_tag("ns.1")
-        cutter = Cutter("ns.1", 2, interval_ms=10_000, recipients=(), emit=print, last_tag=tag)
     following = Change(revision=3, events=b"", lease_ids=(), previous_fingerprint=UNKNOWN_FINGERPRINT)
     assert cutter.is_next(following) is not is_put

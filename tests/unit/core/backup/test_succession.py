@@ -7,13 +7,13 @@ import pytest
 
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, restorable_series
+from etcd_operator.core.etcd.marks import Marks
 
 
 def contents(revision: int, keys: int = 100, **changes: Any) -> Contents:
     ages = KeyAges.of([1] * keys, sampled=False)
-    return replace(
-        Contents(name=f"b{revision}", cluster_id="e1", keys=keys, revision=revision, key_ages=ages), **changes
-    )
+    backup = Contents(name=f"b{revision}", cluster_id="e1", keys=keys, revision=revision, key_ages=ages)
+    return replace(backup, **{"marks": Marks(found=1, left=1), **changes})
 
 
 @pytest.mark.parametrize(

@@ -75,10 +75,7 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return ()
     entries = cluster_id_entries(observed.cluster.restore_history or ())
     history = with_site(entries, recorder.site, observed.known_cluster.cluster_id)
-    tag_key = observed.cluster.bootstrap.id if observed.cluster.bootstrap else ""
-    deployment = recorder_deployment(
-        schedule, observed.cluster_spec, client_url(observed), recorder.image, history, tag_key
-    )
+    deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image, history)
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
     # Applying it again fits the resources into a LimitRange that has changed.

@@ -12,10 +12,16 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.missing import Presence
-from etcd_operator.core.backup.restore_history import acceptances, forks, latest_lost_revisions
+from etcd_operator.core.backup.restore_history import acceptances, forks, latest_lost_revisions, lost_revisions
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
+from etcd_operator.core.backup.succession import (
+    Contents,
+    Succession,
+    compare_backups,
+    find_held_within,
+    find_lost_marks,
+)
 from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -227,7 +233,9 @@ class Observation:
         """The history entries of the rollbacks of volumes that the cluster, the recorder or a backup has reported."""
         reported = self.recorder.report.lost_revisions if self.recorder.report else ()
         inherited = (entry for backup in self.backups for entry in backup.contents.history)
-        return latest_lost_revisions({*(self.cluster.restore_history or ()), *reported, *inherited})
+        known = {*(self.cluster.restore_history or ()), *reported, *inherited}
+        unreported = find_lost_marks([backup.contents for backup in self.backups], lost_revisions(known))
+        return latest_lost_revisions(known.union(lost.entry for lost in unreported))
 
     def has_loss_unknown_to(self, backups: Iterable[BackupRecord]) -> bool:
         """Whether some lost revision is in the history of none of these backups."""

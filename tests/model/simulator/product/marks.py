@@ -1,0 +1,42 @@
+"""The leases that backups and recorders leave as marks. In the simulated log, they would count as revisions."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from etcd_operator.core.etcd.marks import next_mark
+from model.simulator.etcd import Data
+
+
+@dataclass(frozen=True)
+class MarkReader:
+    """The part of `HistoryReader` that concerns marks."""
+
+    marks: dict[int, int]
+    has_alarm: bool
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        pass
+
+    async def read_mark(self, lease_ids: Sequence[int]) -> int:
+        return self.marks.get(lease_ids[0], 0)
+
+    async def leave_mark(self, lease_ids: Sequence[int], now_seconds: float) -> int:
+        if self.has_alarm:
+            return 0
+        self.marks[lease_ids[0]] = next_mark(await self.read_mark(lease_ids), now_seconds)
+        return self.marks[lease_ids[0]]
+
+
+class MarkLeases:
+    """The newest mark of each owner, by etcd cluster ID and then by the owner's first lease ID."""
+
+    def __init__(self) -> None:
+        self.by_cluster_id: dict[int, dict[int, int]] = defaultdict(dict)
+
+    def reader(self, data: Data) -> MarkReader:
+        return MarkReader(self.by_cluster_id[data.cluster_id], has_alarm=bool(data.applied.alarms))
