@@ -310,7 +310,8 @@ def _split_at_losses(series: Sequence[Contents]) -> list[list[Contents]]:
     parts = [[series[0]]]
     for backup, following in pairwise(series):
         is_rolled_back = _has_loss_between(backup, following, losses) or backup.is_ahead_of(following)
-        if is_rolled_back:
+        has_lost_keys = following.has_fewer_keys(backup, COLLAPSE_FRACTION) or following.has_replaced_keys(backup)
+        if is_rolled_back or has_lost_keys:
             parts.append([])
         parts[-1].append(following)
     return parts

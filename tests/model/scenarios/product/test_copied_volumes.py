@@ -525,3 +525,17 @@ def test_backup_without_a_quorum_outlasts_an_unobserved_rollback(world: Simulati
     world.user.accept_last_backup("a")
     run_schedule(world)
     assert unmarked.name not in world.bucket.backups
+
+
+def test_keys_that_were_deleted_twice_are_both_offered(world: Simulation) -> None:
+    start(world, keep_last=1)
+    world.user.fill("a", 100)
+    run_schedule(world)
+    first = last_backup(world).name
+    world.user.delete_all_keys("a")
+    world.user.fill("a", 100)
+    run_schedule(world, 2)
+    second = last_backup(world).name
+    world.user.delete_all_keys("a")
+    run_schedule(world)
+    assert re.findall(r"--from (\S+)", message(world)) == [first, second]

@@ -194,13 +194,13 @@ def test_events_do_not_hide_the_loss_of_all_other_keys(remaining: int) -> None:
     assert world.is_paused()
 
 
-def test_held_backup_is_the_one_from_before_the_first_replacement() -> None:
+def test_backup_before_each_replacement_is_held() -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))
     run_with_keys(world, 3000, range(1000, 3000))
     run_with_keys(world, 6000, range(4000, 6000))
     held = world.named("EtcdBackupSchedule", "a")["status"]["heldBackups"]
-    assert [backup["keys"] for backup in held] == [900]
+    assert [backup["keys"] for backup in held] == [900, 2000]
 
 
 def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
