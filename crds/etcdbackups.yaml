@@ -720,8 +720,11 @@ spec:
                         one's writes. Omitted if unknown.
                       type: object
                       properties:
+                        expected:
+                          description: Mark that etcd had after the schedule's previous backup, or 0.
+                          type: integer
                         found:
-                          description: Mark that etcd had from the schedule's earlier backups, or 0.
+                          description: Mark that etcd had before this backup, or 0.
                           type: integer
                         left:
                           description: Mark that this backup left, or 0.

@@ -1549,8 +1549,11 @@ spec:
                     description: For a scheduled backup, the marks that show whether etcd has lost an earlier one's
                       writes. Omitted if unknown.
                     properties:
+                      expected:
+                        description: Mark that etcd had after the schedule's previous backup, or 0.
+                        type: integer
                       found:
-                        description: Mark that etcd had from the schedule's earlier backups, or 0.
+                        description: Mark that etcd had before this backup, or 0.
                         type: integer
                       left:
                         description: Mark that this backup left, or 0.
@@ -2376,8 +2379,8 @@ spec:
               heldBackups:
                 description: Backups whose data the cluster may lack, because most keys were deleted, or because
                   they belong to another history in the store. They need not have an EtcdBackup. The best one or
-                  two are listed for each etcd cluster ID, and the last one before each rollback of the volumes.
-                  While this is set, no backup expires.
+                  two are listed for each etcd cluster ID, and before each loss of most keys or rollback of the
+                  volumes. While this is set, no backup expires.
                 items:
                   description: A backup of the schedule's EtcdCluster.
                   properties:
@@ -2542,6 +2545,11 @@ spec:
                     type: object
                   checkedStore:
                     description: Digest of the store settings that have passed a test of writing, reading and deleting.
+                    maxLength: 512
+                    type: string
+                  interruptedBase:
+                    description: Last EtcdBackup before the recorder stopped. It stays until a recorder has compared
+                      its segments with etcd.
                     maxLength: 512
                     type: string
                 type: object

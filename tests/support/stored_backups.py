@@ -52,7 +52,7 @@ async def save_backup(
             compacted_revision=0,
             keys=keys,
             read_key_ages=read_key_ages,
-            marks=Marks(found=888_000_000, left=888_014_400),
+            marks=Marks(expected=888_000_000, found=888_000_000, left=888_014_400),
             confirmed=True,
             hash=None,
             first=database,

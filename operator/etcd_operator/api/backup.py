@@ -85,8 +85,10 @@ class KeyAgesStatus(ApiModel):
 class MarksStatus(ApiModel):
     """Marks in etcd. A mark is the TTL of a lease without keys, and only a rollback of the volumes lowers it."""
 
+    expected: int = 0
+    """Mark that etcd had after the schedule's previous backup, or 0."""
     found: int = 0
-    """Mark that etcd had from the schedule's earlier backups, or 0."""
+    """Mark that etcd had before this backup, or 0."""
     left: int = 0
     """Mark that this backup left, or 0."""
 

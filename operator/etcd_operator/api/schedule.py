@@ -135,7 +135,7 @@ class BackupSummary(ApiModel):
 
 
 class ScheduleInternal(ApiModel):
-    """What the controller remembers of the store's test."""
+    """What the controller remembers of the store's test, and of an interrupted recording."""
 
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
@@ -143,6 +143,8 @@ class ScheduleInternal(ApiModel):
     """File with which that test has told the store about the cluster's spec.bootstrap.from."""
     catalog: CatalogSummary | None = None
     """What that test found in the store. Omitted once a later backup has listed the store."""
+    interrupted_base: ShortText | None = None
+    """Last EtcdBackup before the recorder stopped. It stays until a recorder has compared its segments with etcd."""
 
 
 class EtcdBackupScheduleStatus(ResourceStatus):
@@ -164,7 +166,7 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     held_backups: Annotated[tuple[BackupSummary, ...], Truncated(8), Field(json_schema_extra=ATOMIC)] | None = None
     """Backups whose data the cluster may lack, because most keys were deleted, or because they belong to another
     history in the store. They need not have an EtcdBackup. The best one or two are listed for each etcd cluster ID,
-    and the last one before each rollback of the volumes. While this is set, no backup expires.
+    and before each loss of most keys or rollback of the volumes. While this is set, no backup expires.
     """
     restore_windows: (
         Annotated[tuple[RestoreWindow, ...], Truncated(MAX_RESTORE_WINDOWS), Field(json_schema_extra=ATOMIC)] | None

@@ -399,7 +399,8 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
         if has_new_base and number == 0:
             await asyncio.sleep(1.1)
             await lab.back_up()
-    forged = rpc.LeaseGrantRequest(ID=mark_lease_ids("recorder", SCHEDULE)[0], TTL=9 * 10**9)
+    (free_id, *_) = set(mark_lease_ids("recorder", SCHEDULE)) - set(await lab.etcd.client.lease_ids(lab.endpoint))
+    forged = rpc.LeaseGrantRequest(ID=free_id, TTL=9 * 10**9)
     await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from the recorder.
     async with lab.recording():
         await lab.wait_until_stored()
@@ -476,8 +477,9 @@ async def test_backup_finds_the_last_mark_unless_the_volume_was_rolled_back(lab:
 
     await lab.roll_back_volume()
     await lab.back_up("other")
+    missing = Marks(expected=second.marks.left, found=first.marks.left)
     for _ in range(2):
-        assert (await lab.back_up(last_mark=second.marks.left)).marks == Marks(found=first.marks.left)
+        assert (await lab.back_up(last_mark=second.marks.left)).marks == missing
 
 
 async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(lab: Lab) -> None:
@@ -490,7 +492,30 @@ async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(la
                 assert not second.report().problem
         await lab.wait_until_stored()
     assert await stored_lost_revisions(lab) == []
-    assert await lab.etcd.client.lease_ids(lab.endpoint) == mark_lease_ids("recorder", SCHEDULE)
+    assert len(await lab.etcd.client.lease_ids(lab.endpoint)) == 2
+
+
+async def test_pods_with_different_clocks_never_lower_the_mark(lab: Lab) -> None:
+    lease_ids = mark_lease_ids("recorder", SCHEDULE)
+    async with HistoryReader(lab.endpoint) as reader:
+
+        async def advance(delay_seconds: float, now_seconds: float) -> int:
+            await asyncio.sleep(delay_seconds)
+            return (await reader.advance_mark(lease_ids, 0, now_seconds)).left
+
+        for step in range(100):
+            now_seconds = 1_800_000_000 + 10 * step
+            left = await asyncio.gather(advance(0, now_seconds + 5), advance(step / 10_000, now_seconds))
+            assert 0 < min(left) <= max(left) == await reader.read_mark(lease_ids)
+
+
+async def test_recorder_leaves_no_mark_if_etcd_has_lost_the_last_one(lab: Lab) -> None:
+    async with lab.recording():
+        recorded = await lab.wait_until_stored(await lab.put(b"recorded"))
+        for lease_id in await lab.etcd.client.lease_ids(lab.endpoint):
+            await lab.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id))
+        await lab.wait_until_stored(await lab.put(b"later"))
+    assert await stored_lost_revisions(lab) == [recorded]
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -503,8 +528,9 @@ async def test_full_etcd_is_backed_up_and_recorded_without_new_marks(lab: Lab) -
         await lab.delete(b"first")
         await lab.wait_until_stored()
     assert before.marks is not None
+    last = before.marks.left
     for _ in range(2):
-        assert (await lab.back_up(last_mark=before.marks.left)).marks == Marks(found=before.marks.left)
+        assert (await lab.back_up(last_mark=last)).marks == Marks(expected=last, found=last)
     async with lab.recording():
         await lab.delete(b"second")
         await lab.wait_until_stored()

@@ -219,8 +219,8 @@ async def test_segments_are_found_and_decoded(release: Path) -> None:
 async def test_marks_in_the_store_and_in_etcd_are_found(release: Path) -> None:
     recording = await read_recording(Folder(release / "store"), freeze.SCHEDULE)
     assert recording.last_mark(freeze.SPAN.timeline) == freeze.SPAN.mark == next_mark(0, 1_800_000_001)
-    assert mark_lease_ids("backup", freeze.SCHEDULE) == (3816646551981367233, 3816646551981367234)
-    assert mark_lease_ids("recorder", freeze.SCHEDULE) == (1722927947285895936, 1722927947285895937)
+    assert mark_lease_ids("backup", freeze.SCHEDULE)[0] == 3816646551981367233
+    assert mark_lease_ids("recorder", freeze.SCHEDULE)[0] == 1722927947285895936
 
 
 def test_record_on_a_control_plane_node(release: Path) -> None:

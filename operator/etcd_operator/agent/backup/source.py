@@ -42,6 +42,8 @@ LEASES_TIMEOUT_SECONDS = 30.0
 LEASES_PER_BATCH = 8
 #: The keys cannot be counted at one revision. The result is void if their number changed by this fraction meanwhile.
 MAX_COUNT_ERROR = 0.05
+#: A backup without a mark never expires, so an election must not be enough to cause one.
+MARK_ATTEMPTS = 3
 #: The limits for an empty database.
 COUNT_TIMEOUT_SECONDS, HASH_TIMEOUT_SECONDS = 10.0, 120.0
 
@@ -107,19 +109,14 @@ async def find_source(
 
 
 async def advance_mark(endpoint: Endpoint, schedule: str, last_mark: int) -> Marks | None:
-    """Read the schedule's mark, and leave one that stands for an open snapshot. Return None if etcd does not respond.
-
-    If etcd has lost `last_mark`, it gets no new one. That would hide the loss if this backup then failed.
-    """
-    lease_ids, marks = mark_lease_ids("backup", schedule), None
-    try:
-        async with HistoryReader(endpoint) as reader:
-            marks = Marks(found=await reader.read_mark(lease_ids))
-            if marks.found >= last_mark:
-                marks = replace(marks, left=await reader.leave_mark(lease_ids, time.time()))
-    except EtcdError as error:
-        print(f"Cannot leave a mark in etcd: {error!r}", flush=True)
-    return marks
+    """Read the schedule's mark, and leave one that stands for an open snapshot. Return None if etcd keeps failing."""
+    for _ in range(MARK_ATTEMPTS):
+        try:
+            async with HistoryReader(endpoint) as reader:
+                return await reader.advance_mark(mark_lease_ids("backup", schedule), last_mark, time.time())
+        except EtcdError as error:
+            print(f"Cannot leave a mark in etcd: {error!r}", flush=True)
+    return None
 
 
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys: int) -> KeyAges | None:

@@ -200,6 +200,7 @@ class Recorder:
             timeline = timeline_of(self._task.namespace, hex_id(cluster_id))
             oldest_revision = await reader.oldest_revision(revision)
             cutter = self._cutter_for(timeline, oldest_revision, revision, await reader.read_mark(self._mark_ids))
+            await self._leave_mark(reader, cutter)
             has_advanced = asyncio.Event()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
@@ -224,8 +225,9 @@ class Recorder:
             self._note_loss(self._cutter)
         is_lost = self._is_lost(self._cutter)  # etcd's next revisions must not follow the stored ones then.
         if is_lost and revision <= recorded:
-            cause = f"it is at revision {revision}, but the store has {recorded}. Its volumes may have been rolled back"
-            raise EtcdError(ErrorKind.OTHER, f"{cause}. To record again, change the store's prefix or path")
+            cause = f"it may have lost recorded writes up to revision {recorded}, as after a rollback of its volumes"
+            advice = "Recording resumes once it is past that revision, or if you change the store's prefix or path"
+            raise EtcdError(ErrorKind.OTHER, f"{cause}, and is at revision {revision}. {advice}")
         if is_lost or revision - recorded > MAX_BACKLOG_REVISIONS:
             self._skip_to(revision)
         return self._cutter
@@ -297,9 +299,13 @@ class Recorder:
             raise
 
     async def _leave_mark(self, reader: HistoryReader, cutter: Cutter) -> None:
-        """Leave a mark that stands for all revisions so far. Until a loss is stored, the old mark is its only proof."""
-        if not any(marker.entry in self._lost_entries for marker in self._unstored_history):
-            cutter.mark = await reader.leave_mark(self._mark_ids, self._clock()) or cutter.mark
+        """Leave a mark that stands for all revisions so far. Raises `EtcdError`."""
+        if any(marker.entry in self._lost_entries for marker in self._unstored_history):
+            return  # Until the loss is stored, the old mark is its only proof.
+        marks = await reader.advance_mark(self._mark_ids, cutter.mark, self._clock())
+        if marks.is_missing:  # gRPC can reconnect unnoticed, for example while this process is frozen.
+            raise EtcdError(ErrorKind.UNAVAILABLE, "the watch no longer follows the cluster")
+        cutter.mark = marks.left or cutter.mark
 
     def _check_continuity(self, cutter: Cutter, change: Change) -> None:
         """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 
 import grpc.aio
@@ -16,7 +16,7 @@ from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, fingerprint_of
-from etcd_operator.core.etcd.marks import next_mark
+from etcd_operator.core.etcd.marks import Marks, next_mark
 from etcd_operator.core.etcd.model import Endpoint
 
 #: etcd splits a watch response at its `max-request-bytes`, which users can raise.
@@ -26,8 +26,6 @@ _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_by
 #: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _TIMEOUT_SECONDS: Final = 5.0
-#: Two pods of a schedule can replace the same mark at once, for example during a rollout of the recorder.
-_MARK_ATTEMPTS: Final = 5
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -111,26 +109,41 @@ class HistoryReader:
         """Return the newest mark with one of these IDs, or 0. This needs a leader. See `core.etcd.marks`."""
         return max(await asyncio.gather(*map(self.granted_ttl, lease_ids)))
 
-    async def leave_mark(self, lease_ids: Sequence[int], now_seconds: float) -> int:
-        """Replace the oldest mark with a new one, and return that. Return 0 if an alarm or a client prevents it."""
-        for _ in range(_MARK_ATTEMPTS):
-            try:
-                return await self._replace_mark(lease_ids, now_seconds)
-            except EtcdError as error:
-                if error.kind in (ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
-                    return 0
-                if error.kind not in (ErrorKind.NOT_FOUND, ErrorKind.ALREADY_EXISTS):
-                    raise
-        return 0
+    async def advance_mark(self, lease_ids: Sequence[int], expected: int, now_seconds: float) -> Marks:
+        """Leave a mark that stands for all writes so far, unless etcd has an alarm or has lost the `expected` one.
 
-    async def _replace_mark(self, lease_ids: Sequence[int], now_seconds: float) -> int:
-        marks = await asyncio.gather(*map(self.granted_ttl, lease_ids))
-        oldest, lease_id = min(zip(marks, lease_ids, strict=True))
-        grant = rpc.LeaseGrantRequest(ID=lease_id, TTL=next_mark(max(marks), now_seconds))
-        with _etcd_errors():
-            if oldest:
+        A new mark would hide that loss from the next caller, if this one then failed.
+        """
+        ttls = await asyncio.gather(*map(self.granted_ttl, lease_ids))
+        marks = Marks(expected=expected, found=max(ttls))
+        if marks.is_missing:
+            return marks
+        # Two pods of a schedule can do this at once. Neither revokes the newest mark, or the one that the other leaves.
+        newest = ttls.index(marks.found)
+        for index, lease_id in enumerate(lease_ids):
+            if ttls[index] and index != newest:
+                await self._revoke(lease_id)
+        free_id = lease_ids[(newest + 1) % len(lease_ids)]
+        return replace(marks, left=await self._grant(free_id, next_mark(marks.found, now_seconds)))
+
+    async def _revoke(self, lease_id: int) -> None:
+        try:
+            with _etcd_errors():
                 await self._leases.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease_id), timeout=_TIMEOUT_SECONDS)
-            return int((await self._leases.LeaseGrant(grant, timeout=_TIMEOUT_SECONDS)).TTL)
+        except EtcdError as error:
+            if error.kind not in (ErrorKind.NOT_FOUND, ErrorKind.CORRUPT):
+                raise
+
+    async def _grant(self, lease_id: int, ttl: int) -> int:
+        """Return the TTL that the lease has afterward, even if another pod was faster, or 0 during an alarm."""
+        try:
+            with _etcd_errors():
+                await self._leases.LeaseGrant(rpc.LeaseGrantRequest(ID=lease_id, TTL=ttl), timeout=_TIMEOUT_SECONDS)
+        except EtcdError as error:
+            if error.kind not in (ErrorKind.ALREADY_EXISTS, ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
+                raise
+            return await self.granted_ttl(lease_id)
+        return ttl
 
     async def owners(self, cluster_id: int) -> OwnerRoles:
         """List the owner roles. The request is a Raft entry, so the result is exact for the revision in its header."""

@@ -14,8 +14,9 @@ from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import restore_windows
+from etcd_operator.controllers.schedule.state.recording import interrupted_base, restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.succession import describe_backups
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.kube.timestamps import timestamp
@@ -49,7 +50,9 @@ def build_status(
     windows = restore_windows(observed)
     starts = [timestamp(window.start) for window in windows if window.end is None]
     restorable = f"Every moment since {starts[0]} can be restored." if starts else ""
-    summary = sentences(up_to_date.message, restorable, _describe_locks(locked_backups(observed, timetable)))
+    base = interrupted_base(observed)
+    locks = _describe_locks(locked_backups(observed, timetable))
+    summary = sentences(up_to_date.message, restorable, locks, _describe_unchecked(observed, base))
     ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
     phase = "Active"
     if pending:
@@ -72,7 +75,7 @@ def build_status(
         held_backups=_held_summaries(observed, pause) or None,
         restore_windows=windows or None,
         last_replay_test=last_test_result(observed),
-        internal=store_check_record(observed),
+        internal=store_check_record(observed).model_copy(update={"interrupted_base": base.name if base else None}),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )
@@ -173,6 +176,18 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
     return (
         f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}B). "
         f"The next lock ends at {min(times):%Y-%m-%d %H:%M} UTC."
+    )
+
+
+def _describe_unchecked(observed: Observation, base: BackupRecord | None) -> str:
+    """Name the backups that stay, because they may have writes that a rollback of the volumes has lost."""
+    names = observed.succession.unmarked
+    kept = [backup.contents for backup in observed.good_backups[:-1] if backup.name in names or backup is base]
+    if not kept or observed.schedule.spec.retention is None:
+        return ""
+    return (
+        f"Retention keeps {describe_backups(kept)} until you accept a later backup, because an outage or an alarm "
+        "prevented the check that etcd has not lost writes since."
     )
 
 

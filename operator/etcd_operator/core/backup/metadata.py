@@ -124,7 +124,7 @@ class BackupManifest:
                     keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"]), total=total
                 )
             if marks := data.get("marks"):
-                values["marks"] = Marks(found=int(marks["found"]), left=int(marks["left"]))
+                values["marks"] = Marks(**{item.name: int(marks[item.name]) for item in fields(Marks)})
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
             parse_timestamp(manifest.started_at)

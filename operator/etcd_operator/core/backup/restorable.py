@@ -68,7 +68,7 @@ def contents_of(backup: EtcdBackup) -> Contents:
         keys=backup.status.keys,
         revision=backup.status.revision,
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
-        marks=Marks(found=marks.found, left=marks.left) if marks else None,
+        marks=Marks(**marks.model_dump(by_alias=False)) if marks else None,
         started_at=backup.status.started_at,
         completed_at=backup.status.completed_at,
         is_accepted=_is_accepted(backup),

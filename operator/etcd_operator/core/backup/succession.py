@@ -27,6 +27,7 @@ from etcd_operator.core.etcd.marks import Marks
 COLLAPSE_FRACTION = 0.5
 #: A key count above this fraction of an earlier one is ordinary turnover.
 TURNOVER_FRACTION = 0.9
+_MAX_DESCRIBED = 5
 #: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
 HOLD_EXPLANATION = (
     "The data is unrelated, the volumes were rolled back, most keys without a lease were deleted or replaced, or the "
@@ -83,10 +84,12 @@ class Contents:
 
     def lacks_mark_of(self, earlier: "Contents") -> bool:
         """Return whether etcd had lost the mark of an earlier backup of the same schedule. See `core.etcd.marks`."""
-        if not (self.marks and self.started_at and earlier.marks and earlier.completed_at):
+        if not (self.marks and earlier.marks and self.cluster_id == earlier.cluster_id):
             return False
-        is_comparable = earlier.completed_at < self.started_at and earlier.cluster_id == self.cluster_id
-        return is_comparable and self.marks.found < earlier.marks.newest
+        # Backups that overlap can leave their marks in either order.
+        has_followed = bool(earlier.completed_at and self.started_at and earlier.completed_at < self.started_at)
+        was_left_before = has_followed or earlier.marks.newest <= self.marks.expected
+        return was_left_before and self.marks.found < earlier.marks.newest
 
     def precedes(self, lost: LostRevision) -> bool:
         """Return whether this backup was taken from that etcd cluster before it lost the revision."""
@@ -144,8 +147,10 @@ class Succession:
     only_rolled_back: frozenset[str] = frozenset()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
-    #: Names of backups that later comparisons depend on, or that no comparison can cover. They must not expire.
+    #: Names of backups that later comparisons depend on. They must not expire.
     references: frozenset[str] = frozenset()
+    #: Names of the references that no comparison can cover, because they have left no mark in etcd.
+    unmarked: frozenset[str] = frozenset()
 
 
 def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
@@ -181,7 +186,9 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
-    references |= _find_unmarked(series)
+    # The next backup that can read a mark must still find the one to compare it with.
+    references.update([backup.name for backup in series[:-1] if backup.marks and not latest.marks][-1:])
+    unmarked = _find_unmarked(series)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
     rolled_back, with_lost_keys = find_rolled_back(series), _find_with_lost_keys(series, related_ids)
@@ -196,7 +203,8 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
         held=tuple(backup for backup in series if backup in best),
         only_rolled_back=frozenset(rolled_back - with_lost_keys),
         deficient=deficient | unchecked,
-        references=frozenset(references),
+        references=frozenset(references | unmarked),
+        unmarked=frozenset(unmarked),
     )
 
 
@@ -223,21 +231,23 @@ def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
 
 
 def find_lost_marks(backups: Sequence[Contents], known: Sequence[LostRevision]) -> list[LostRevision]:
-    """Return the revisions of the backups whose mark the next one did not find, unless a `known` loss explains that.
+    """Return the revisions of the backups whose mark a later one did not find, unless a `known` loss explains that.
 
     The backups are those of one schedule, oldest first.
     """
     losses: list[LostRevision] = []
-    checked = [(index, backup) for index, backup in enumerate(backups) if backup.marks]
-    for (start, earlier), (end, later) in pairwise(checked):
-        if later.lacks_mark_of(earlier) and not _has_loss_between(earlier, later, known):
-            # A backup without a quorum reads no mark, so it can be from either side of the rollback.
-            between = [item for item in backups[start:end] if item.cluster_id == earlier.cluster_id]
-            losses += (
-                LostRevision(cluster_id=item.cluster_id, revision=_revision(item), time=item.started_at)
-                for item in dict.fromkeys((earlier, max(between, key=_revision)))
-                if item.started_at
-            )
+    unchecked: list[Contents] = []
+    for later in backups:
+        if later.marks is None:
+            continue
+        lost = [earlier for earlier in unchecked if later.lacks_mark_of(earlier)]
+        losses += (
+            LostRevision(cluster_id=earlier.cluster_id, revision=_revision(earlier), time=earlier.started_at)
+            for earlier in lost
+            if earlier.started_at and not _has_loss_between(earlier, later, known)
+        )
+        unchecked = [item for item in unchecked if item not in lost and _newest_mark(item) > later.marks.found]
+        unchecked.append(later)
     return losses
 
 
@@ -247,14 +257,15 @@ def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) ->
     return frozenset(backup.name for group in groups for backup in compare_backups(group).held)
 
 
-def describe_backups(backups: Iterable[Contents]) -> str:
-    """List backups with the facts that a user needs to choose one."""
-    return ", ".join(
+def describe_backups(backups: Sequence[Contents]) -> str:
+    """List the first backups with the facts that a user needs to choose one, and count the rest."""
+    listing = ", ".join(
         f"{backup.name} (contents unknown)"
         if backup.keys is None
         else f"{backup.name} ({backup.keys} keys, cluster ID {backup.cluster_id})"
-        for backup in backups
+        for backup in backups[:_MAX_DESCRIBED]
     )
+    return f"{listing} and {len(backups) - _MAX_DESCRIBED} more" if len(backups) > _MAX_DESCRIBED else listing
 
 
 def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
@@ -384,6 +395,10 @@ def _best_by_cluster_id(held: Sequence[Contents], deficient: frozenset[str]) -> 
 
 def _revision(backup: Contents) -> int:
     return backup.revision or 0
+
+
+def _newest_mark(backup: Contents) -> int:
+    return backup.marks.newest if backup.marks else 0
 
 
 def _key_count(backup: Contents) -> int:

@@ -24,6 +24,7 @@ from etcd_operator.core.backup.succession import (
     HOLD_EXPLANATION,
     Contents,
     compare_backups,
+    find_lost_marks,
     find_rolled_back,
     restorable_series,
 )
@@ -442,11 +443,10 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     if replacements:
         return _refuse_replaced(catalog, query, heads[0], point, replacements)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
-        shown = held[-(MAX_CANDIDATES - 1) :]
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
-            describe_candidates([*shown, Candidate.of(point)], query, omitted=len(held) - len(shown)),
+            _describe_within_limit([*held, Candidate.of(point)], query),
         )
     return replace(point, note=_describe_surprise(point, heads[0]))
 
@@ -766,13 +766,22 @@ def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest, losses
 
 
 def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:
-    """Return the losses that these backups or a recorder have stored, each with the last backup before it, or ""."""
+    """Return the losses that these backups or a recorder have found, each with the last backup before it, or ""."""
     stored = lost_revisions({entry for backup in backups for entry in backup.history})
     losses = {*stored, *catalog.recorded_losses}
+    losses.update(_find_lost_marks(backups, tuple(losses)))
     if not losses:
         return {}
     newest_first = [_contents(base) for base in reversed(_restorable(catalog.bases)) if not base.safety_snapshot]
     return {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
+
+
+def _find_lost_marks(backups: Sequence[BackupManifest], known: Sequence[LostRevision]) -> list[LostRevision]:
+    """Return the losses that no backup has stored yet, or that the schedule missed because it lacked an EtcdBackup."""
+    by_schedule: dict[tuple[str, str], list[Contents]] = {}
+    for backup in backups:
+        by_schedule.setdefault((backup.namespace, parse_schedule_name(backup.name)), []).append(_contents(backup))
+    return [lost for series in by_schedule.values() for lost in find_lost_marks(series, known)]
 
 
 def _since_acceptance(
@@ -815,6 +824,7 @@ def _contents(manifest: BackupManifest) -> Contents:
         keys=manifest.keys,
         revision=manifest.revision,
         key_ages=manifest.key_ages,
+        marks=manifest.marks,
         started_at=parse_timestamp(manifest.started_at),
         completed_at=parse_timestamp(manifest.completed_at),
         is_corrupt=manifest.corrupt,

@@ -34,7 +34,8 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
         )
         for head in heads[-MAX_HISTORIES:]
     ]
-    held = [_row(candidate, candidate.time) for candidate in find_held_backups(catalog, cluster)[-MAX_HELD:]]
+    held = [_row(candidate, candidate.time) for candidate in find_held_backups(catalog, cluster)]
+    del held[1 : 1 - MAX_HELD]  # The first has the data from before all losses.
     while True:
         summary = {"histories": histories, "held": held, "omitted": len(heads) - len(histories)}
         if encoded_bytes(summary) <= max_bytes or not (histories or held):

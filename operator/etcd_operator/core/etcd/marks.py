@@ -5,7 +5,7 @@ writes. Whoever has saved some writes therefore leaves a *mark* in etcd, and not
 If etcd later has a lower one, it has gone back to before the mark was left.
 
 A mark is the TTL of a lease without keys. Such a lease changes no revision, and no watch reports it. A lease cannot be
-changed, so each owner alternates between two lease IDs.
+changed, so each owner rotates through three lease IDs, of which it uses two at a time.
 """
 
 import hashlib
@@ -23,21 +23,26 @@ _MAX_MARK: Final = 9 * 10**9
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Marks:
-    """The mark that a backup found in etcd, and the one that it left. Each is 0 if there was none."""
+    """The mark that an owner expected in etcd, the one that it found, and the one that it left. 0 stands for none."""
 
+    expected: int = 0
     found: int
     left: int = 0
+
+    @property
+    def is_missing(self) -> bool:
+        return self.found < self.expected
 
     @property
     def newest(self) -> int:
         return max(self.found, self.left)
 
 
-def mark_lease_ids(owner: Literal["backup", "recorder"], schedule: str) -> tuple[int, int]:
-    """Return the two lease IDs of a schedule's backups or of its recorder. They are positive, like etcd's own."""
+def mark_lease_ids(owner: Literal["backup", "recorder"], schedule: str) -> tuple[int, int, int]:
+    """Return the lease IDs of a schedule's backups or of its recorder. They are positive, like etcd's own."""
     digest = hashlib.sha256(f"externaletcd.io/{owner}/{schedule}".encode()).digest()
     first = int.from_bytes(digest[:8]) >> 2
-    return first + 1, first + 2
+    return first + 1, first + 2, first + 3
 
 
 def next_mark(newest: int, now_seconds: float) -> int:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from model.scenarios.builders_schedule import (
     CLUSTER,
     FROM_SCHEDULE,
@@ -22,6 +23,7 @@ from model.scenarios.builders_schedule import (
     run_schedule,
     start,
 )
+from model.simulator.product.marks import MarkReader
 from model.simulator.product.simulation import Simulation
 
 # --- A copy in another Kubernetes cluster
@@ -521,10 +523,100 @@ def test_backup_without_a_quorum_outlasts_an_unobserved_rollback(world: Simulati
     roll_back_unobserved(world, roll_back)
     run_schedule(world, 3)
     assert (unmarked.name in world.bucket.backups, is_paused(world)) == (True, False)
+    assert f"Retention keeps {unmarked.name}" in message(world)
 
     world.user.accept_last_backup("a")
     run_schedule(world)
     assert unmarked.name not in world.bucket.backups
+
+
+def test_backup_that_cannot_read_the_mark_does_not_hide_a_rollback(
+    world: Simulation, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def time_out(*_: object) -> int:
+        raise EtcdError(ErrorKind.TIMEOUT, "no response")
+
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    roll_back_unobserved(world, roll_back)
+    with monkeypatch.context() as patches:
+        patches.setattr(MarkReader, "read_mark", time_out)
+        run_schedule(world, 2)
+    assert_held(world, held)
+
+
+@pytest.mark.parametrize("ending", ["the recorder returns", "new prefix", "continuous backup is disabled"])
+def test_recorded_writes_stay_while_no_recorder_can_notice_a_rollback(world: Simulation, ending: str) -> None:
+    start(world, keep_last=1, **RECORDING)
+    base, roll_back = last_backup(world).name, world.faults.snapshot_volumes("a")
+    world.user.fill("a", 20)
+    world.run(10, seconds=3)
+    segments = set(world.bucket.segment_names())
+    world.recorders.hang = True
+    roll_back()
+    overtake(world)
+    world.wait_for_scheduled_backups(3)
+    if ending == "the recorder returns":
+        world.recorders.hang = False
+        assert_held(world, base)
+    else:
+        changes = {"store": {"s3": {"prefix": "new"}}} if ending == "new prefix" else {"continuous": {"enabled": False}}
+        world.user.edit(*SCHEDULE, **changes)
+        world.run(10)
+        world.recorders.hang = False
+        run_schedule(world, 2)
+    assert (base in world.bucket.backups, base in message(world)) == (True, True)
+    assert max(segments) in world.bucket.segment_names()
+
+    world.user.accept_last_backup("a")
+    run_schedule(world, 2)
+    assert base not in world.bucket.backups
+
+
+def test_base_expires_once_the_recorder_has_found_its_mark(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    base = last_backup(world).name
+    world.recorders.hang = True
+    world.user.fill("a", 20)
+    world.wait_for_scheduled_backups(3)
+    assert len(world.bucket.backups) == 2
+    world.recorders.hang = False
+    world.settle()
+    assert (base in world.bucket.backups, world.is_ready(*SCHEDULE)) == (False, True)
+
+
+def test_recording_without_writes_is_not_continued_after_a_rollback(world: Simulation) -> None:
+    world.user.create_cluster("a")
+    world.settle()
+    world.user.fill("a", 100)
+    roll_back = world.faults.snapshot_volumes("a")
+    world.user.fill("a", 20)
+    keys = world.keys("a")
+    world.user.schedule("a", 1, **RECORDING)
+    run_schedule(world)
+    world.user.edit(*SCHEDULE, schedule="@yearly")
+    world.run(14, seconds=300)
+    world.faults.stop_operator()
+    world.recorders.hang = True
+    roll_back()
+    overtake(world)
+    world.faults.kill_recorders()
+    world.faults.end_all()
+    world.run(10, seconds=3)
+    world.user.edit(*SCHEDULE, schedule="*/30 * * * *")
+    run_schedule(world, 2)
+    assert restore(world, printed_source(world)) == "Completed"
+    assert world.keys("a") == keys
+
+
+def test_marks_in_the_store_show_a_rollback_without_the_etcdbackup(world: Simulation) -> None:
+    start(world, keep_last=5)
+    held, roll_back = back_up_later_writes(world)
+    world.user.delete("EtcdBackup", held)
+    world.settle()
+    roll_back_unobserved(world, roll_back)
+    assert_held(world, held)
+    assert restore(world, FROM_SCHEDULE) == "Failed"
 
 
 def test_keys_that_were_deleted_twice_are_both_offered(world: Simulation) -> None:

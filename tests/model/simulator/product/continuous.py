@@ -75,8 +75,9 @@ class SteppedRecorder(Recorder):
             self._skip_to(data.revision)
             cutter = self._cutter_for(timeline, oldest_revision, data.revision, mark)
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
-        first_revision = cutter.last_revision + 1
-        for revision in range(first_revision, data.revision + 1):
+        if not self.was_connected or not cutter.mark or cutter.last_revision < data.revision:
+            await self._leave_mark(reader, cutter)
+        for revision in range(cutter.last_revision + 1, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]
             change = Change(
                 revision=revision,
@@ -86,8 +87,6 @@ class SteppedRecorder(Recorder):
                 previous_fingerprint=_fingerprint_at(data, revision - 1),
             )
             self._check_continuity(cutter, change)
-            if revision == first_revision:
-                await self._leave_mark(reader, cutter)
             cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}, owners=owners))
         cutter.confirm(self._now_ms())
 

@@ -2,10 +2,10 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Self
 
-from etcd_operator.core.etcd.marks import next_mark
+from etcd_operator.core.etcd.marks import Marks, next_mark
 from model.simulator.etcd import Data
 
 
@@ -25,11 +25,12 @@ class MarkReader:
     async def read_mark(self, lease_ids: Sequence[int]) -> int:
         return self.marks.get(lease_ids[0], 0)
 
-    async def leave_mark(self, lease_ids: Sequence[int], now_seconds: float) -> int:
-        if self.has_alarm:
-            return 0
-        self.marks[lease_ids[0]] = next_mark(await self.read_mark(lease_ids), now_seconds)
-        return self.marks[lease_ids[0]]
+    async def advance_mark(self, lease_ids: Sequence[int], expected: int, now_seconds: float) -> Marks:
+        marks = Marks(expected=expected, found=await self.read_mark(lease_ids))
+        if self.has_alarm or marks.is_missing:
+            return marks
+        self.marks[lease_ids[0]] = next_mark(marks.found, now_seconds)
+        return replace(marks, left=self.marks[lease_ids[0]])
 
 
 class MarkLeases:

@@ -229,10 +229,13 @@ def _roll_back_volumes(scene: Scene) -> None:
     recorded = _recorded_keys_by_base(scene)
     lost = roll_back()
     world.faults.repair_operator()
+    if scene.chance(0.4):
+        world.faults.stop_operator()
     world.recorders.hang = scene.chance(0.3)
     world.run(10)
     _note_backups_ahead_of_etcd(scene, lost)
     world.user.fill(cluster, scene.random.choice([0, 60]))
+    world.faults.repair_operator()
     if scene.chance(0.3):
         world.faults.kill_recorders()
     world.recorders.hang = False

@@ -203,6 +203,13 @@ def test_backup_before_each_replacement_is_held() -> None:
     assert [backup["keys"] for backup in held] == [900, 2000]
 
 
+def test_message_counts_the_rest_of_many_held_backups() -> None:
+    world = Scheduled()
+    for start in range(0, 8000, 1000):
+        run_with_keys(world, start + 900, range(start, start + 900))
+    assert "cluster ID e1) and 2 more." in world.named("EtcdBackupSchedule", "a")["status"]["message"]
+
+
 def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:
     world = Scheduled()
     run_with_keys(world, 900, range(900))

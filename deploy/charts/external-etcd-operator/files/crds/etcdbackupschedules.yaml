@@ -731,8 +731,8 @@ spec:
                 heldBackups:
                   description: Backups whose data the cluster may lack, because most keys were deleted, or because
                     they belong to another history in the store. They need not have an EtcdBackup. The best one
-                    or two are listed for each etcd cluster ID, and the last one before each rollback of the volumes.
-                    While this is set, no backup expires.
+                    or two are listed for each etcd cluster ID, and before each loss of most keys or rollback of
+                    the volumes. While this is set, no backup expires.
                   type: array
                   maxItems: 8
                   x-kubernetes-list-type: atomic
@@ -952,6 +952,11 @@ spec:
                                 description: Whether its data was recently copied from one Kubernetes cluster to
                                   another, as in a drill or a failover.
                                 type: boolean
+                    interruptedBase:
+                      description: Last EtcdBackup before the recorder stopped. It stays until a recorder has compared
+                        its segments with etcd.
+                      type: string
+                      maxLength: 512
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the

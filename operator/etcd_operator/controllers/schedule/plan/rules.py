@@ -13,6 +13,7 @@ from etcd_operator.controllers.schedule.plan.replay_check import untested_bases
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.recording import interrupted_base
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.restore_history import lost_revisions
@@ -87,9 +88,9 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
         # The oldest moment within maxAge is replayed from a base that is older.
         oldest_base = [record for record in expired if record.good and not record.terminating][-1:]
         expired = tuple(record for record in expired if record not in oldest_base)
-    untested = untested_bases(observed) or ()
+    needed = (*(untested_bases(observed) or ()), interrupted_base(observed))
     obsolete = (*expired, *surplus_bases(observed, spec.retention, expired))
-    return tuple(record for record in obsolete if record not in untested)
+    return tuple(record for record in obsolete if record not in needed)
 
 
 def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence[BackupRecord]) -> tuple[Step, ...]:

@@ -9,6 +9,7 @@ from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.restore_history import lost_revisions
+from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.segments import (
     Recording,
     Span,
@@ -43,6 +44,23 @@ def current_span(observed: Observation) -> Span | None:
         return None
     is_on_time = report.lag_seconds <= interval.total_seconds() + MAX_EXTRA_LAG_SECONDS
     return report.idle if is_on_time and cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
+
+
+def interrupted_base(observed: Observation) -> BackupRecord | None:
+    """Return the base of the last recorded writes, while no recorder has confirmed that etcd still has them.
+
+    A later backup cannot confirm that, and neither can a recorder that uses another store.
+    """
+    name, accepted_at = observed.schedule.status.internal.interrupted_base, observed.accepted_at
+    base = next((backup for backup in observed.good_backups if backup.name == name), None)
+    if base and accepted_at and base.taken_at < accepted_at:
+        base = None
+    report = observed.recorder.report
+    if report and not report.problem and current_span(observed):
+        return base if base and base.store != store_identity(observed.schedule.spec.store) else None
+    if base is None and should_record(observed) and observed.base_backups:
+        return observed.base_backups[-1]
+    return base
 
 
 def base_of(observed: Observation, backup: BackupRecord) -> Base:
