@@ -716,12 +716,12 @@ spec:
                             could not be counted.
                           type: integer
                     marks:
-                      description: For a scheduled backup, the marks that show whether etcd has lost an earlier
-                        one's writes. Omitted if unknown.
+                      description: Marks that show whether etcd has lost the writes of an earlier backup. Omitted
+                        if unknown.
                       type: object
                       properties:
                         expected:
-                          description: Mark that etcd had after the schedule's previous backup, or 0.
+                          description: Mark that etcd had after the schedule's previous backup, or 0 without a schedule.
                           type: integer
                         found:
                           description: Mark that etcd had before this backup, or 0.
@@ -729,6 +729,10 @@ spec:
                         left:
                           description: Mark that this backup left, or 0.
                           type: integer
+                    lostRevision:
+                      description: End of the recorded writes, if this backup has found that etcd has lost them.
+                      type: string
+                      maxLength: 512
                     catalog:
                       description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted
                         if it could not be listed.

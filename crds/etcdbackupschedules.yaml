@@ -952,11 +952,6 @@ spec:
                                 description: Whether its data was recently copied from one Kubernetes cluster to
                                   another, as in a drill or a failover.
                                 type: boolean
-                    interruptedBase:
-                      description: Last EtcdBackup before the recorder stopped. It stays until a recorder has compared
-                        its segments with etcd.
-                      type: string
-                      maxLength: 512
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the

@@ -1545,12 +1545,16 @@ spec:
                           not be counted.
                         type: integer
                     type: object
+                  lostRevision:
+                    description: End of the recorded writes, if this backup has found that etcd has lost them.
+                    maxLength: 512
+                    type: string
                   marks:
-                    description: For a scheduled backup, the marks that show whether etcd has lost an earlier one's
-                      writes. Omitted if unknown.
+                    description: Marks that show whether etcd has lost the writes of an earlier backup. Omitted
+                      if unknown.
                     properties:
                       expected:
-                        description: Mark that etcd had after the schedule's previous backup, or 0.
+                        description: Mark that etcd had after the schedule's previous backup, or 0 without a schedule.
                         type: integer
                       found:
                         description: Mark that etcd had before this backup, or 0.
@@ -2545,11 +2549,6 @@ spec:
                     type: object
                   checkedStore:
                     description: Digest of the store settings that have passed a test of writing, reading and deleting.
-                    maxLength: 512
-                    type: string
-                  interruptedBase:
-                    description: Last EtcdBackup before the recorder stopped. It stays until a recorder has compared
-                      its segments with etcd.
                     maxLength: 512
                     type: string
                 type: object

@@ -86,7 +86,7 @@ class MarksStatus(ApiModel):
     """Marks in etcd. A mark is the TTL of a lease without keys, and only a rollback of the volumes lowers it."""
 
     expected: int = 0
-    """Mark that etcd had after the schedule's previous backup, or 0."""
+    """Mark that etcd had after the schedule's previous backup, or 0 without a schedule."""
     found: int = 0
     """Mark that etcd had before this backup, or 0."""
     left: int = 0
@@ -99,7 +99,9 @@ class BackupInternal(ApiModel):
     key_ages: KeyAgesStatus | None = None
     """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
     marks: MarksStatus | None = None
-    """For a scheduled backup, the marks that show whether etcd has lost an earlier one's writes. Omitted if unknown."""
+    """Marks that show whether etcd has lost the writes of an earlier backup. Omitted if unknown."""
+    lost_revision: ShortText | None = None
+    """End of the recorded writes, if this backup has found that etcd has lost them."""
     catalog: CatalogSummary | None = None
     """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
 

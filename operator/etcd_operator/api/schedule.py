@@ -135,7 +135,7 @@ class BackupSummary(ApiModel):
 
 
 class ScheduleInternal(ApiModel):
-    """What the controller remembers of the store's test, and of an interrupted recording."""
+    """What the controller remembers of the store's test."""
 
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
@@ -143,8 +143,6 @@ class ScheduleInternal(ApiModel):
     """File with which that test has told the store about the cluster's spec.bootstrap.from."""
     catalog: CatalogSummary | None = None
     """What that test found in the store. Omitted once a later backup has listed the store."""
-    interrupted_base: ShortText | None = None
-    """Last EtcdBackup before the recorder stopped. It stays until a recorder has compared its segments with etcd."""
 
 
 class EtcdBackupScheduleStatus(ResourceStatus):

@@ -482,6 +482,38 @@ async def test_backup_finds_the_last_mark_unless_the_volume_was_rolled_back(lab:
         assert (await lab.back_up(last_mark=second.marks.left)).marks == missing
 
 
+async def test_backup_notices_that_etcd_has_lost_recorded_writes(lab: Lab) -> None:
+    async with lab.recording():
+        await record_abandoned_history(lab)
+        recorded = await lab.wait_until_stored()
+    assert not (await lab.back_up()).lost_revision
+    await lab.roll_back_volume()
+    for number in range(5):
+        await lab.put(b"new-%d" % number)
+    backup = await lab.back_up()
+    assert [(lost.revision, lost.entry) for lost in lost_revisions(backup.history)] == [
+        (recorded, backup.lost_revision)
+    ]
+
+
+@pytest.mark.parametrize("schedule", [SCHEDULE, "other"])
+async def test_recorder_does_not_continue_a_lost_backup_with_the_same_last_write(lab: Lab, schedule: str) -> None:
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"common"))
+    await lab.save_volume()
+    for key in (b"abandoned", b"heartbeat"):
+        await lab.put(key)
+    base = await lab.back_up(schedule)
+    await lab.roll_back_volume()
+    for key in (b"new", b"heartbeat", b"later"):
+        await lab.put(key)
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"last"))
+    recording = await read_recording(lab.store, SCHEDULE)
+    assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
+    assert await stored_lost_revisions(lab) == [base.revision]
+
+
 async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(lab: Lab) -> None:
     async with lab.recording():
         for _ in range(4):

@@ -1,7 +1,6 @@
 """Starts a snapshot on one member and collects its metadata."""
 
 import asyncio
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, fields, replace
 from functools import partial
@@ -24,7 +23,6 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import Marks, mark_lease_ids
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe, Page
 from etcd_operator.core.helper.protocol import ErrorCode
 
@@ -42,8 +40,6 @@ LEASES_TIMEOUT_SECONDS = 30.0
 LEASES_PER_BATCH = 8
 #: The keys cannot be counted at one revision. The result is void if their number changed by this fraction meanwhile.
 MAX_COUNT_ERROR = 0.05
-#: A backup without a mark never expires, so an election must not be enough to cause one.
-MARK_ATTEMPTS = 3
 #: The limits for an empty database.
 COUNT_TIMEOUT_SECONDS, HASH_TIMEOUT_SECONDS = 10.0, 120.0
 
@@ -68,15 +64,14 @@ class SnapshotSource:
     total: int
     chunks: AsyncGenerator[Block, None]
     corrupt: bool = False
-    marks: Marks | None = None
     #: Called after the stream has ended. Earlier ages could vouch for keys that the snapshot lacks.
     read_key_ages: Callable[[], Awaitable[KeyAges | None]] | None = None
-    #: `advance_mark` for the member, or None if it has no quorum.
-    advance_mark: Callable[[str, int], Awaitable[Marks | None]] | None = None
+    #: Opens a connection to the member for its marks. None if it has no quorum.
+    connect: Callable[[], HistoryReader] | None = None
 
     def manifest_fields(self) -> dict[str, Any]:
         """Return the fields to copy into the manifest."""
-        stream_fields = ("first", "total", "chunks", "read_key_ages", "advance_mark")
+        stream_fields = ("first", "total", "chunks", "read_key_ages", "connect")
         return {field.name: getattr(self, field.name) for field in fields(self) if field.name not in stream_fields}
 
 
@@ -104,19 +99,8 @@ async def find_source(
     return replace(
         source,
         read_key_ages=partial(read_key_ages, client, members[name], snapshot_keys=source.keys),
-        advance_mark=partial(advance_mark, members[name]) if source.confirmed else None,
+        connect=partial(HistoryReader, members[name]) if source.confirmed else None,
     )
-
-
-async def advance_mark(endpoint: Endpoint, schedule: str, last_mark: int) -> Marks | None:
-    """Read the schedule's mark, and leave one that stands for an open snapshot. Return None if etcd keeps failing."""
-    for _ in range(MARK_ATTEMPTS):
-        try:
-            async with HistoryReader(endpoint) as reader:
-                return await reader.advance_mark(mark_lease_ids("backup", schedule), last_mark, time.time())
-        except EtcdError as error:
-            print(f"Cannot leave a mark in etcd: {error!r}", flush=True)
-    return None
 
 
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys: int) -> KeyAges | None:

@@ -22,6 +22,7 @@ from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
+from etcd_operator.agent.continuous.missed_bases import find_lost_base, read_recent_backups
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
@@ -198,13 +199,36 @@ class Recorder:
         async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
             cluster_id, revision = await reader.head()
             timeline = timeline_of(self._task.namespace, hex_id(cluster_id))
-            oldest_revision = await reader.oldest_revision(revision)
-            cutter = self._cutter_for(timeline, oldest_revision, revision, await reader.read_mark(self._mark_ids))
-            await self._leave_mark(reader, cutter)
+            cutter = await self._resume(reader, timeline, await reader.oldest_revision(revision), revision)
             has_advanced = asyncio.Event()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
+
+    async def _resume(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
+        """Return the cutter for a new connection, with a gap after writes that etcd has lost. Raises `EtcdError`."""
+        mark = await reader.read_mark(self._mark_ids)
+        cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
+        if lost := await self._find_lost_base(reader, cutter):
+            self._skip_to(lost.revision)
+            self._store_loss(lost)
+            cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
+        await self._leave_mark(reader, cutter)
+        return cutter
+
+    async def _find_lost_base(self, reader: HistoryReader, cutter: Cutter) -> LostRevision | None:
+        """Return the end of a lost backup that the recorder has missed. Raises `EtcdError`."""
+        if self._store_problem:
+            return None  # The writes of an etcd that is about to fail matter more.
+        since = self._recording_with_pending().end_of(cutter.timeline, from_milliseconds(self._started_ms)).time
+        try:
+            async with asyncio.timeout(SLOW_UPLOAD_SECONDS):
+                catalog = await read_recent_backups(self._store, since)
+        except (StoreError, TimeoutError) as error:
+            print(f"Cannot list the backups: {error!r}", flush=True)
+            return None
+        site = site_ids(self._task.history)
+        return await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
 
     def _cutter_for(self, timeline: str, oldest_revision: int, revision: int, mark: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
@@ -225,7 +249,7 @@ class Recorder:
             self._note_loss(self._cutter)
         is_lost = self._is_lost(self._cutter)  # etcd's next revisions must not follow the stored ones then.
         if is_lost and revision <= recorded:
-            cause = f"it may have lost recorded writes up to revision {recorded}, as after a rollback of its volumes"
+            cause = f"it may have lost saved writes up to revision {recorded}, as after a rollback of its volumes"
             advice = "Recording resumes once it is past that revision, or if you change the store's prefix or path"
             raise EtcdError(ErrorKind.OTHER, f"{cause}, and is at revision {revision}. {advice}")
         if is_lost or revision - recorded > MAX_BACKLOG_REVISIONS:
@@ -248,7 +272,10 @@ class Recorder:
         spans = self._recording_with_pending().of_timeline(cutter.timeline)
         until_ms = max(span.until_ms for span in (cutter.idle_span, *spans))
         time = from_milliseconds(until_ms or self._now_ms())
-        lost = LostRevision(cluster_id=cluster_id_of(cutter.timeline), revision=cutter.last_revision, time=time)
+        cluster_id = cluster_id_of(cutter.timeline)
+        self._store_loss(LostRevision(cluster_id=cluster_id, revision=cutter.last_revision, time=time))
+
+    def _store_loss(self, lost: LostRevision) -> None:
         self._lost_entries.add(lost.entry)
         self._unstored_history.append(self._marker_of(lost.entry))
         self._has_pending.set()

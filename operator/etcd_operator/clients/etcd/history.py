@@ -118,7 +118,7 @@ class HistoryReader:
         marks = Marks(expected=expected, found=max(ttls))
         if marks.is_missing:
             return marks
-        # Two pods of a schedule can do this at once. Neither revokes the newest mark, or the one that the other leaves.
+        # Two pods can do this at once. Neither revokes the newest mark, unless it stalls while the other leaves two.
         newest = ttls.index(marks.found)
         for index, lease_id in enumerate(lease_ids):
             if ttls[index] and index != newest:

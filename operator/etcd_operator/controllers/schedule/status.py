@@ -14,7 +14,7 @@ from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import interrupted_base, restore_windows
+from etcd_operator.controllers.schedule.state.recording import bases_in_former_stores, restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.succession import describe_backups
 from etcd_operator.core.continuous.segments import segment_folder
@@ -50,9 +50,8 @@ def build_status(
     windows = restore_windows(observed)
     starts = [timestamp(window.start) for window in windows if window.end is None]
     restorable = f"Every moment since {starts[0]} can be restored." if starts else ""
-    base = interrupted_base(observed)
     locks = _describe_locks(locked_backups(observed, timetable))
-    summary = sentences(up_to_date.message, restorable, locks, _describe_unchecked(observed, base))
+    summary = sentences(up_to_date.message, restorable, locks, _describe_kept(observed))
     ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
     phase = "Active"
     if pending:
@@ -75,7 +74,7 @@ def build_status(
         held_backups=_held_summaries(observed, pause) or None,
         restore_windows=windows or None,
         last_replay_test=last_test_result(observed),
-        internal=store_check_record(observed).model_copy(update={"interrupted_base": base.name if base else None}),
+        internal=store_check_record(observed),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )
@@ -179,15 +178,15 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
     )
 
 
-def _describe_unchecked(observed: Observation, base: BackupRecord | None) -> str:
+def _describe_kept(observed: Observation) -> str:
     """Name the backups that stay, because they may have writes that a rollback of the volumes has lost."""
-    names = observed.succession.unmarked
-    kept = [backup.contents for backup in observed.good_backups[:-1] if backup.name in names or backup is base]
+    names = observed.succession.unmarked | {backup.name for backup in bases_in_former_stores(observed)}
+    kept = [backup.contents for backup in observed.good_backups[:-1] if backup.name in names]
     if not kept or observed.schedule.spec.retention is None:
         return ""
     return (
-        f"Retention keeps {describe_backups(kept)} until you accept a later backup, because an outage or an alarm "
-        "prevented the check that etcd has not lost writes since."
+        f"Retention keeps {describe_backups(kept)} until you accept a later backup. An outage, an alarm or a change of "
+        "the store prevents the check that etcd has lost no writes from that time."
     )
 
 

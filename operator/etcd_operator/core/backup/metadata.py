@@ -43,7 +43,8 @@ class BackupManifest:
         revision, keys: Revision and key count when the snapshot was requested.
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
         key_ages: Measured just after the snapshot. None if they are unknown.
-        marks: None unless it is a scheduled backup that could read its schedule's mark.
+        marks: None unless the backup could compare etcd with the earlier backups and with the recorded writes.
+        lost_revision: The entry that this comparison has added to `history`, or "".
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.
@@ -73,6 +74,7 @@ class BackupManifest:
     namespace: str = ""
     key_ages: KeyAges | None = None
     marks: Marks | None = None
+    lost_revision: str = ""
     hash: KeysHash | None = None
     corrupt: bool = False
     history: tuple[str, ...] = ()

@@ -62,6 +62,7 @@ def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
 def contents_of(backup: EtcdBackup) -> Contents:
     """Return what an EtcdBackup reports about its data."""
     ages, marks = backup.status.internal.key_ages, backup.status.internal.marks
+    history = split_history(backup.metadata.annotations.get(RESTORE_HISTORY, ""))
     return Contents(
         name=backup.metadata.name,
         cluster_id=backup.status.cluster_id or "",
@@ -74,7 +75,7 @@ def contents_of(backup: EtcdBackup) -> Contents:
         is_accepted=_is_accepted(backup),
         is_corrupt=backup.status.warning == "Corrupt",
         is_confirmed=backup.status.warning != "WithoutQuorum",
-        history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
+        history=history | split_history(backup.status.internal.lost_revision or ""),
     )
 
 

@@ -134,6 +134,10 @@ class LostRevision:
     def entry(self) -> str:
         return f"{self.cluster_id}.{self.revision}.{int(self.time.timestamp())}{LOST_SUFFIX}"
 
+    def is_same_revision(self, other: Self) -> bool:
+        """Return whether both report the same loss. The observers can know different times for it."""
+        return (self.cluster_id, self.revision) == (other.cluster_id, other.revision)
+
 
 def split_history(text: str) -> frozenset[str]:
     """Return the valid entries of an annotation. Invalid entries are dropped, so that no other object copies them."""

@@ -86,6 +86,8 @@ class Contents:
         """Return whether etcd had lost the mark of an earlier backup of the same schedule. See `core.etcd.marks`."""
         if not (self.marks and earlier.marks and self.cluster_id == earlier.cluster_id):
             return False
+        if 0 < self.marks.left <= earlier.marks.found:
+            return False  # Clocks that differ have reversed the order of the two.
         # Backups that overlap can leave their marks in either order.
         has_followed = bool(earlier.completed_at and self.started_at and earlier.completed_at < self.started_at)
         was_left_before = has_followed or earlier.marks.newest <= self.marks.expected
@@ -236,18 +238,18 @@ def find_lost_marks(backups: Sequence[Contents], known: Sequence[LostRevision]) 
     The backups are those of one schedule, oldest first.
     """
     losses: list[LostRevision] = []
-    unchecked: list[Contents] = []
+    pending: list[Contents] = []
     for later in backups:
         if later.marks is None:
             continue
-        lost = [earlier for earlier in unchecked if later.lacks_mark_of(earlier)]
+        lost = [earlier for earlier in pending if later.lacks_mark_of(earlier)]
         losses += (
             LostRevision(cluster_id=earlier.cluster_id, revision=_revision(earlier), time=earlier.started_at)
             for earlier in lost
             if earlier.started_at and not _has_loss_between(earlier, later, known)
         )
-        unchecked = [item for item in unchecked if item not in lost and _newest_mark(item) > later.marks.found]
-        unchecked.append(later)
+        pending = [item for item in pending if item not in lost and _newest_mark(item) > later.marks.found]
+        pending.append(later)
     return losses
 
 
@@ -340,7 +342,9 @@ def _find_unmarked(series: Sequence[Contents]) -> set[str]:
     return {
         backup.name
         for backup, following in pairwise(series)
-        if not (backup.marks and backup.marks.left) and backup.revision not in (None, following.revision)
+        if not (backup.marks and backup.marks.left)
+        and backup.cluster_id == following.cluster_id
+        and backup.revision != following.revision
     }
 
 

@@ -204,6 +204,11 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
     return _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
 
 
+def find_last_before_losses(catalog: Catalog) -> set[str]:
+    """Return the name of the last backup before each known rollback of the volumes."""
+    return set(_last_backup_by_loss(catalog, catalog.manifests).values()) - {""}
+
+
 def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
     """Return the last point of a timeline."""
     return _last_candidates(catalog, timelines, head)[-1]
@@ -780,7 +785,8 @@ def _find_lost_marks(backups: Sequence[BackupManifest], known: Sequence[LostRevi
     """Return the losses that no backup has stored yet, or that the schedule missed because it lacked an EtcdBackup."""
     by_schedule: dict[tuple[str, str], list[Contents]] = {}
     for backup in backups:
-        by_schedule.setdefault((backup.namespace, parse_schedule_name(backup.name)), []).append(_contents(backup))
+        key = timeline_of_backup(backup), parse_schedule_name(backup.name)
+        by_schedule.setdefault(key, []).append(_contents(backup))
     return [lost for series in by_schedule.values() for lost in find_lost_marks(series, known)]
 
 

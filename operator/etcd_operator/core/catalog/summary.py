@@ -35,13 +35,14 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
         for head in heads[-MAX_HISTORIES:]
     ]
     held = [_row(candidate, candidate.time) for candidate in find_held_backups(catalog, cluster)]
-    del held[1 : 1 - MAX_HELD]  # The first has the data from before all losses.
+    if len(held) > MAX_HELD:
+        held = [*held[: MAX_HELD - 1], held[-1]]  # The first has the data from before all losses.
     while True:
         summary = {"histories": histories, "held": held, "omitted": len(heads) - len(histories)}
         if encoded_bytes(summary) <= max_bytes or not (histories or held):
             return summary
         if len(held) > 1 or not histories:
-            held = held[1:]
+            held = held[:-1]
         else:
             histories = histories[1:]
 

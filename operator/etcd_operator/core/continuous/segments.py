@@ -6,6 +6,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, Self
 
+from etcd_operator.core.backup.restore_history import LostRevision
+
 CHECKSUM_CHARS: Final = 32
 _FOLDER_SUFFIX: Final = ".segments"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -188,6 +190,12 @@ class Recording:
     def last_revision(self, timeline: str) -> int:
         """Return the highest recorded revision, whether or not it can be replayed, or 0 if there is none."""
         return max((span.last_revision for span in self.of_timeline(timeline)), default=0)
+
+    def end_of(self, timeline: str, default_time: datetime) -> LostRevision:
+        """Describe the loss of `last_revision`. Without a time in any span, it is dated `default_time`."""
+        until_ms = max((span.until_ms for span in self.of_timeline(timeline)), default=0)
+        time = from_milliseconds(until_ms) if until_ms else default_time
+        return LostRevision(cluster_id=cluster_id_of(timeline), revision=self.last_revision(timeline), time=time)
 
     def last_mark(self, timeline: str) -> int:
         """Return the mark of `last_revision`, or 0 if it has none."""

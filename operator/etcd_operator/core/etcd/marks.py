@@ -39,9 +39,9 @@ class Marks:
 
 
 def mark_lease_ids(owner: Literal["backup", "recorder"], schedule: str) -> tuple[int, int, int]:
-    """Return the lease IDs of a schedule's backups or of its recorder. They are positive, like etcd's own."""
+    """Return the lease IDs of a schedule's backups or of its recorder. For manual backups, `schedule` is ""."""
     digest = hashlib.sha256(f"externaletcd.io/{owner}/{schedule}".encode()).digest()
-    first = int.from_bytes(digest[:8]) >> 2
+    first = int.from_bytes(digest[:8]) >> 2  # The IDs are positive, like those that etcd chooses.
     return first + 1, first + 2, first + 3
 
 

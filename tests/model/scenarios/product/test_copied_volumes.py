@@ -545,44 +545,86 @@ def test_backup_that_cannot_read_the_mark_does_not_hide_a_rollback(
     assert_held(world, held)
 
 
-@pytest.mark.parametrize("ending", ["the recorder returns", "new prefix", "continuous backup is disabled"])
-def test_recorded_writes_stay_while_no_recorder_can_notice_a_rollback(world: Simulation, ending: str) -> None:
-    start(world, keep_last=1, **RECORDING)
+def roll_back_behind_recorder(world: Simulation) -> tuple[str, set[str]]:
+    """Lose recorded writes while the recorder hangs. Return their base and their segments."""
     base, roll_back = last_backup(world).name, world.faults.snapshot_volumes("a")
-    world.user.fill("a", 20)
+    earlier = set(world.bucket.segment_names())
+    world.user.fill("a", 50)
     world.run(10, seconds=3)
-    segments = set(world.bucket.segment_names())
     world.recorders.hang = True
     roll_back()
-    overtake(world)
-    world.wait_for_scheduled_backups(3)
-    if ending == "the recorder returns":
-        world.recorders.hang = False
-        assert_held(world, base)
-    else:
-        changes = {"store": {"s3": {"prefix": "new"}}} if ending == "new prefix" else {"continuous": {"enabled": False}}
-        world.user.edit(*SCHEDULE, **changes)
-        world.run(10)
-        world.recorders.hang = False
-        run_schedule(world, 2)
-    assert (base in world.bucket.backups, base in message(world)) == (True, True)
-    assert max(segments) in world.bucket.segment_names()
+    world.run_until(lambda: world.write("a"))
+    return base, set(world.bucket.segment_names()) - earlier
 
+
+@pytest.mark.parametrize("new_keys", [5, 80])
+@pytest.mark.parametrize("event", ["none", "accepted base", "recreated schedule", "continuous backup is disabled"])
+def test_backup_notices_lost_recorded_writes_without_a_recorder(world: Simulation, event: str, new_keys: int) -> None:
+    start(world, keep_last=1, **RECORDING)
+    if event == "accepted base":
+        world.user.accept_last_backup("a")
+    base, segments = roll_back_behind_recorder(world)
+    world.user.fill("a", new_keys)
+    if event == "recreated schedule":
+        world.user.delete(*SCHEDULE)
+        world.recorders.are_new_pods_rejected = True
+        world.run(5)
+        world.user.apply_again(*SCHEDULE)
+    elif event == "continuous backup is disabled":
+        world.user.edit(*SCHEDULE, continuous={"enabled": False})
+    for _ in range(3):
+        world.wait_for_scheduled_backups(1)
+        world.user.fill("a", 2)
+    assert [backup["name"] for backup in world.status(*SCHEDULE).get("heldBackups", ())] == [base]
+    assert segments <= set(world.bucket.segment_names())
+
+
+def test_lost_segments_are_not_replayed_onto_a_manual_backup(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    base, _ = roll_back_behind_recorder(world)
+    world.user.back_up("a-manual")
+    world.run(20, seconds=3)
+    world.user.restore("a-latest", FROM_SCHEDULE)
+    world.run(20, seconds=3)
+    assert world.phase("EtcdRestore", "a-latest") == "Failed"
+    assert f"--from {base}" in world.status("EtcdRestore", "a-latest")["message"]
+
+
+def test_last_base_in_a_former_store_stays_until_a_later_backup_is_accepted(world: Simulation) -> None:
+    start(world, keep_last=1, **RECORDING)
+    base = last_backup(world).name
+    world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}})
+    run_schedule(world, 3)
+    assert (base in world.bucket.backups, len(world.bucket.backups)) == (True, 2)
+    assert f"Retention keeps {base}" in message(world)
     world.user.accept_last_backup("a")
-    run_schedule(world, 2)
+    world.settle()
     assert base not in world.bucket.backups
 
 
-def test_base_expires_once_the_recorder_has_found_its_mark(world: Simulation) -> None:
-    start(world, keep_last=1, **RECORDING)
-    base = last_backup(world).name
+@pytest.mark.parametrize("is_manual", [False, True])
+@pytest.mark.parametrize("later_backups", [0, 2])
+def test_recorder_does_not_continue_a_lost_backup_that_it_has_missed(
+    world: Simulation, is_manual: bool, later_backups: int
+) -> None:
+    start(world, keep_last=5, **RECORDING)
     world.recorders.hang = True
+    roll_back = world.faults.snapshot_volumes("a")
     world.user.fill("a", 20)
-    world.wait_for_scheduled_backups(3)
-    assert len(world.bucket.backups) == 2
+    if is_manual:
+        world.user.back_up("a-manual")
+    world.wait_for_scheduled_backups(0 if is_manual else 1)
+    world.run(10, seconds=3)
+    lost = world.bucket.history[-1].manifest
+    world.faults.stop_operator()
+    roll_back()
+    overtake(world)
+    world.faults.repair_operator()
+    world.wait_for_scheduled_backups(later_backups)
     world.recorders.hang = False
     world.settle()
-    assert (base in world.bucket.backups, world.is_ready(*SCHEDULE)) == (False, True)
+    assert (is_paused(world), printed_source(world)["name"]) == (True, lost.name)
+    assert restore(world, {**FROM_SCHEDULE, "name": lost.name, "revision": lost.revision + 5}) == "Failed"
 
 
 def test_recording_without_writes_is_not_continued_after_a_rollback(world: Simulation) -> None:

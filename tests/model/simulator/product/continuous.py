@@ -67,15 +67,16 @@ class SteppedRecorder(Recorder):
 
     async def _receive(self, data: Data, oldest_revision: int, reader: HistoryReader) -> None:
         timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
-        mark = await reader.read_mark(self._mark_ids)
-        cutter = self._cutter_for(timeline, oldest_revision, data.revision, mark)
+        if not self.was_connected:
+            await self._resume(reader, timeline, oldest_revision, data.revision)
+        cutter = self._cutter_for(timeline, oldest_revision, data.revision, await reader.read_mark(self._mark_ids))
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:
             self._skip_to(data.revision)
-            cutter = self._cutter_for(timeline, oldest_revision, data.revision, mark)
+            cutter = await self._resume(reader, timeline, oldest_revision, data.revision)
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
-        if not self.was_connected or not cutter.mark or cutter.last_revision < data.revision:
+        if not cutter.mark or cutter.last_revision < data.revision:
             await self._leave_mark(reader, cutter)
         for revision in range(cutter.last_revision + 1, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
 
-from etcd_operator.agent.backup import save, source
+from etcd_operator.agent.backup import marks, save, source
 from etcd_operator.agent.backup.check import check, summarize_store
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
@@ -18,11 +18,11 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
@@ -81,9 +81,9 @@ class Jobs:
         bucket: ObjectStore,
         downloads: Downloads,
         key_restores: KeyRestores,
-        marks: MarkLeases,
+        mark_leases: MarkLeases,
     ) -> None:
-        self._marks = marks
+        self._marks = mark_leases
         self._downloads = downloads
         self._key_restores = key_restores
         self._store = store
@@ -203,8 +203,8 @@ class Jobs:
         else:
             task = save.Task(**json.loads(environment[TASK_VARIABLE]) | {"certificate": ""})
             work = save.save(task, self._bucket, cast(EtcdClient, None), Progress())
-        clock = SimpleNamespace(now=lambda zone: self._store.now)
-        with patch.multiple(save, find_source=self._find_source, datetime=clock):
+        clock = SimpleNamespace(now=lambda zone: self._store.now, time=self._store.now.timestamp)
+        with patch.multiple(save, find_source=self._find_source, datetime=clock), patch.object(marks, "time", clock):
             try:
                 return agent_result(run_async(work) or {})
             except AgentError as error:
@@ -249,11 +249,6 @@ class Jobs:
                     cast(EtcdClient, reader), members[process.name], snapshot_keys=len(entries)
                 )
 
-        async def advance_mark(schedule: str, last_mark: int) -> Marks | None:
-            clock = SimpleNamespace(time=self._store.now.timestamp)
-            with patch.multiple(source, HistoryReader=lambda _: self._marks.reader(data), time=clock):
-                return await source.advance_mark(members[process.name], schedule, last_mark)
-
         content = Backup(
             entries,
             data.revision,
@@ -273,7 +268,7 @@ class Jobs:
             compacted_revision=0,
             keys=len(entries),
             read_key_ages=read_key_ages,
-            advance_mark=advance_mark if self._etcd.is_ready(process) else None,
+            connect=(lambda: cast(HistoryReader, self._marks.reader(data))) if self._etcd.is_ready(process) else None,
             confirmed=self._etcd.is_ready(process),
             hash=None,
             first=file,

@@ -14,7 +14,7 @@ class MarkReader:
     """The part of `HistoryReader` that concerns marks."""
 
     marks: dict[int, int]
-    has_alarm: bool
+    data: Data
 
     async def __aenter__(self) -> Self:
         return self
@@ -22,12 +22,15 @@ class MarkReader:
     async def __aexit__(self, *_: object) -> None:
         pass
 
+    async def head(self) -> tuple[int, int]:
+        return self.data.cluster_id, self.data.revision
+
     async def read_mark(self, lease_ids: Sequence[int]) -> int:
         return self.marks.get(lease_ids[0], 0)
 
     async def advance_mark(self, lease_ids: Sequence[int], expected: int, now_seconds: float) -> Marks:
         marks = Marks(expected=expected, found=await self.read_mark(lease_ids))
-        if self.has_alarm or marks.is_missing:
+        if self.data.applied.alarms or marks.is_missing:
             return marks
         self.marks[lease_ids[0]] = next_mark(marks.found, now_seconds)
         return replace(marks, left=self.marks[lease_ids[0]])
@@ -40,4 +43,4 @@ class MarkLeases:
         self.by_cluster_id: dict[int, dict[int, int]] = defaultdict(dict)
 
     def reader(self, data: Data) -> MarkReader:
-        return MarkReader(self.by_cluster_id[data.cluster_id], has_alarm=bool(data.applied.alarms))
+        return MarkReader(self.by_cluster_id[data.cluster_id], data)

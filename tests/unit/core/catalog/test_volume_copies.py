@@ -428,7 +428,7 @@ def test_keys_that_were_deleted_after_a_rollback_are_offered_too() -> None:
 def test_held_backups_that_do_not_fit_are_counted() -> None:
     later = [backup_in(EAST, minute, 290 - minute) for minute in (100, 110, 120)]
     stored = catalog(*PRODUCTION, *later)
-    assert offered_points(stored) == [(name_at(100), 190), (name_at(110), 180), (name_at(120), 170)]
+    assert offered_points(stored) == [(name_at(60), 200), (name_at(100), 190), (name_at(120), 170)]
     assert "To see 1 more" in refusal(stored)
 
 

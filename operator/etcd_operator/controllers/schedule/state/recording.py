@@ -46,21 +46,17 @@ def current_span(observed: Observation) -> Span | None:
     return report.idle if is_on_time and cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
 
 
-def interrupted_base(observed: Observation) -> BackupRecord | None:
-    """Return the base of the last recorded writes, while no recorder has confirmed that etcd still has them.
+def bases_in_former_stores(observed: Observation) -> list[BackupRecord]:
+    """Return the last backup in each store that the recorder has left, unless the user has since chosen other data.
 
-    A later backup cannot confirm that, and neither can a recorder that uses another store.
+    Neither a backup nor a recorder can compare etcd with the writes that were recorded after it.
     """
-    name, accepted_at = observed.schedule.status.internal.interrupted_base, observed.accepted_at
-    base = next((backup for backup in observed.good_backups if backup.name == name), None)
-    if base and accepted_at and base.taken_at < accepted_at:
-        base = None
-    report = observed.recorder.report
-    if report and not report.problem and current_span(observed):
-        return base if base and base.store != store_identity(observed.schedule.spec.store) else None
-    if base is None and should_record(observed) and observed.base_backups:
-        return observed.base_backups[-1]
-    return base
+    if not observed.schedule.spec.continuous.enabled:
+        return []
+    last_by_store = {backup.store: backup for backup in observed.good_backups}
+    last_by_store.pop(store_identity(observed.schedule.spec.store), None)
+    accepted_at = observed.accepted_at
+    return [backup for backup in last_by_store.values() if not accepted_at or accepted_at <= backup.taken_at]
 
 
 def base_of(observed: Observation, backup: BackupRecord) -> Base:

@@ -1,0 +1,59 @@
+"""Checks the backups that were taken while the recorder was not connected.
+
+The recorder's own mark says nothing about their writes. If etcd has lost them, the next segments must not adjoin such a
+base, because a replay would join two histories.
+"""
+
+from collections.abc import Set
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from etcd_operator.agent.store.catalog import read_backups
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.core.backup.restore_history import LostRevision, site_ids
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.selection import find_last_before_losses
+from etcd_operator.core.etcd.marks import mark_lease_ids
+from etcd_operator.core.kube.timestamps import parse_timestamp
+
+#: Allows for the store's clock, and for a backup's data, which is written before its manifest.
+_TIME_MARGIN: Final = timedelta(hours=1)
+
+
+async def read_recent_backups(store: BackupStore, since: datetime) -> Catalog:
+    """Return at least the backups that were completed after that time. Raises `StoreError`."""
+    files = {name: time for name, time in (await store.list()).items() if time >= since - _TIME_MARGIN}
+    return await read_backups(store, files, {})
+
+
+async def find_lost_base(
+    reader: HistoryReader, catalog: Catalog, timeline: str, recorded_revision: int, site: Set[str]
+) -> LostRevision | None:
+    """Return the highest revision of a backup that is ahead of the recording, and that etcd has lost.
+
+    Args:
+        site: The IDs of this Kubernetes cluster. The backups of a copy in another one are ignored.
+
+    Raises:
+        EtcdError: etcd did not respond.
+    """
+    own = (
+        backup
+        for backup in catalog.of_timeline(timeline).backups
+        if backup.manifest and (not site or site & site_ids(backup.manifest.history))
+    )
+    catalog = replace(catalog, backups=tuple(own))
+    missed = [base for base in catalog.manifests if base.revision > recorded_revision and not base.corrupt]
+    if not missed:
+        return None
+    known = find_last_before_losses(catalog)
+    _, revision = await reader.head()
+    for base in sorted(missed, key=lambda base: base.revision, reverse=True):
+        mark = await reader.read_mark(mark_lease_ids("backup", parse_schedule_name(base.name)))
+        if base.name in known or revision < base.revision or (base.marks and mark < base.marks.newest):
+            time = parse_timestamp(base.started_at)
+            return LostRevision(cluster_id=base.cluster_id, revision=base.revision, time=time)
+    return None
