@@ -729,6 +729,10 @@ spec:
                         left:
                           description: Mark that this backup left, or 0.
                           type: integer
+                        hasRecording:
+                          description: Whether the store had recorded writes. Omitted if the backup could not compare
+                            their mark with etcd's.
+                          type: boolean
                     lostRevision:
                       description: End of the recorded writes, if this backup has found that etcd has lost them.
                       type: string

@@ -1559,6 +1559,10 @@ spec:
                       found:
                         description: Mark that etcd had before this backup, or 0.
                         type: integer
+                      hasRecording:
+                        description: Whether the store had recorded writes. Omitted if the backup could not compare
+                          their mark with etcd's.
+                        type: boolean
                       left:
                         description: Mark that this backup left, or 0.
                         type: integer

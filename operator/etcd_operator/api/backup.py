@@ -91,6 +91,8 @@ class MarksStatus(ApiModel):
     """Mark that etcd had before this backup, or 0."""
     left: int = 0
     """Mark that this backup left, or 0."""
+    has_recording: bool | None = None
+    """Whether the store had recorded writes. Omitted if the backup could not compare their mark with etcd's."""
 
 
 class BackupInternal(ApiModel):

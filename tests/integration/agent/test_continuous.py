@@ -394,14 +394,14 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     async with lab.recording():
         await record_abandoned_history(lab)
     await lab.roll_back_volume()
+    (free_id, *_) = set(mark_lease_ids("recorder", SCHEDULE)) - set(await lab.etcd.client.lease_ids(lab.endpoint))
+    forged = rpc.LeaseGrantRequest(ID=free_id, TTL=9 * 10**9)
+    await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from all but the replay.
     for number in range(5):
         await lab.put(b"new-%d" % number)
         if has_new_base and number == 0:
             await asyncio.sleep(1.1)
             await lab.back_up()
-    (free_id, *_) = set(mark_lease_ids("recorder", SCHEDULE)) - set(await lab.etcd.client.lease_ids(lab.endpoint))
-    forged = rpc.LeaseGrantRequest(ID=free_id, TTL=9 * 10**9)
-    await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from the recorder.
     async with lab.recording():
         await lab.wait_until_stored()
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
@@ -477,7 +477,7 @@ async def test_backup_finds_the_last_mark_unless_the_volume_was_rolled_back(lab:
 
     await lab.roll_back_volume()
     await lab.back_up("other")
-    missing = Marks(expected=second.marks.left, found=first.marks.left)
+    missing = Marks(expected=second.marks.left, found=first.marks.left, has_recording=False)
     for _ in range(2):
         assert (await lab.back_up(last_mark=second.marks.left)).marks == missing
 
@@ -562,7 +562,7 @@ async def test_full_etcd_is_backed_up_and_recorded_without_new_marks(lab: Lab) -
     assert before.marks is not None
     last = before.marks.left
     for _ in range(2):
-        assert (await lab.back_up(last_mark=last)).marks == Marks(expected=last, found=last)
+        assert (await lab.back_up(last_mark=last)).marks == Marks(expected=last, found=last, has_recording=True)
     async with lab.recording():
         await lab.delete(b"second")
         await lab.wait_until_stored()

@@ -9,13 +9,13 @@ import asyncio
 import contextlib
 import json
 import os
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self
 
-from etcd_operator.agent.backup.marks import advance_mark, find_lost_recording
+from etcd_operator.agent.backup.marks import advance_mark, compare_recordings
 from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_block, snapshot_error
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress, served_progress
@@ -27,7 +27,6 @@ from etcd_operator.agent.store.reading import stored_manifest, verify_stored_bac
 from etcd_operator.agent.store.stream import DamagedError, Packer
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import encode_missing, present_backups
 from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids
@@ -35,7 +34,6 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode, data_name, encoded_bytes
 from etcd_operator.core.kube.timestamps import timestamp
@@ -241,31 +239,17 @@ async def store_snapshot(
         safety_snapshot=task.safety_snapshot,
         **source.manifest_fields(),
         key_ages=await source.read_key_ages() if source.read_key_ages else None,
+        marks=marks,
         snapshot_bytes=upload.packer.snapshot.size,
         snapshot_sha256=upload.sha256,
         stored_bytes=upload.packer.size,
         stored_sha256=upload.packer.stored_sha256,
     )
-    if connect and marks:
-        manifest = await _with_marks(manifest, marks, connect, store)
+    if connect:
+        manifest = await compare_recordings(connect, store, manifest)
     if task.verify != "None":
         await _verify_stored(store, manifest, progress)
     return await _publish(task, store, manifest)
-
-
-async def _with_marks(
-    manifest: BackupManifest, marks: Marks, connect: Callable[[], HistoryReader], store: BackupStore
-) -> BackupManifest:
-    """Add the marks, and any recorded writes that etcd has lost. After an error, the backup vouches for nothing."""
-    try:
-        async with connect() as reader:
-            lost = await find_lost_recording(reader, store, manifest)
-    except (EtcdError, StoreError) as error:
-        print(f"Cannot compare etcd with the recorded writes: {error!r}", flush=True)
-        return manifest
-    if lost is None:
-        return replace(manifest, marks=marks)
-    return replace(manifest, marks=marks, lost_revision=lost.entry, history=(*manifest.history, lost.entry))
 
 
 async def _check_source_unencrypted(store: BackupStore, name: str) -> None:

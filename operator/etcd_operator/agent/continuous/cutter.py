@@ -44,7 +44,7 @@ class Cutter:
         self.mark = mark
         self._last_fingerprint: int | None = None
         #: The last time at which the recorder had all acknowledged writes, or 0.
-        self._confirmed_ms = 0
+        self.confirmed_ms = 0
         self._confirmed_revision = last_revision
         self._interval_ms = interval_ms
         self._recipients = recipients
@@ -87,7 +87,7 @@ class Cutter:
         self.last_revision += 1
         self._last_fingerprint = record.change.fingerprint
         now_ms = record.arrived_ms
-        is_on_time = now_ms - self._confirmed_ms <= MAX_DELAY_MS
+        is_on_time = now_ms - self.confirmed_ms <= MAX_DELAY_MS
         is_full = self._encoder.size_bytes >= MAX_SEGMENT_BYTES
         if is_full and is_on_time and self._since_ms:
             self._cut(now_ms, now_ms)
@@ -97,13 +97,13 @@ class Cutter:
 
     def confirm(self, now_ms: int) -> None:
         """Note that no acknowledged write is missing, and finish the segment if it is due."""
-        is_late = now_ms - self._confirmed_ms > MAX_DELAY_MS and self.last_revision != self._confirmed_revision
+        is_late = now_ms - self.confirmed_ms > MAX_DELAY_MS and self.last_revision != self._confirmed_revision
         if is_late or not self._since_ms:
             self.flush(now_ms)
             self._since_ms = now_ms
-        if not self._confirmed_ms:
+        if not self.confirmed_ms:
             self._cut(now_ms, now_ms)  # Without this, the store might have no time for the timeline.
-        self._confirmed_ms, self._confirmed_revision = now_ms, self.last_revision
+        self.confirmed_ms, self._confirmed_revision = now_ms, self.last_revision
         due_ms = self._interval_ms if self.has_unsaved_revisions else IDLE_SEGMENT_SECONDS * 1000
         if now_ms - self._last_cut_ms >= due_ms:
             self.flush(now_ms)
@@ -112,9 +112,9 @@ class Cutter:
 
     def flush(self, now_ms: int) -> None:
         """Finish the segment, which covers the time until the last confirmation."""
-        if self.has_unsaved_revisions or 0 < self._since_ms < self._confirmed_ms:
-            self._cut(self._confirmed_ms, now_ms)
-        self._since_ms = self._confirmed_ms if self.last_revision == self._confirmed_revision else 0
+        if self.has_unsaved_revisions or 0 < self._since_ms < self.confirmed_ms:
+            self._cut(self.confirmed_ms, now_ms)
+        self._since_ms = self.confirmed_ms if self.last_revision == self._confirmed_revision else 0
 
     def _span(self, until_ms: int) -> Span:
         is_timed = 0 < self._since_ms <= until_ms

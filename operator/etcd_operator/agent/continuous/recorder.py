@@ -187,6 +187,8 @@ class Recorder:
                     await self._record()
             except* EtcdError as errors:
                 self._note_etcd_problem(f"Cannot watch etcd at {self._task.address}: {errors.exceptions[0]}.")
+            except* StoreError as errors:
+                await self._pause_after(errors.exceptions[0])
             except* _BacklogError:
                 self._note_etcd_problem("The store is too slow for the rate of writes.")
             if self._cutter:
@@ -206,7 +208,7 @@ class Recorder:
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
 
     async def _resume(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
-        """Return the cutter for a new connection, with a gap after writes that etcd has lost. Raises `EtcdError`."""
+        """Return the cutter for a new connection, with a gap after writes that etcd has lost."""
         mark = await reader.read_mark(self._mark_ids)
         cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
         if lost := await self._find_lost_base(reader, cutter):
@@ -217,16 +219,11 @@ class Recorder:
         return cutter
 
     async def _find_lost_base(self, reader: HistoryReader, cutter: Cutter) -> LostRevision | None:
-        """Return the end of a lost backup that the recorder has missed. Raises `EtcdError`."""
-        if self._store_problem:
-            return None  # The writes of an etcd that is about to fail matter more.
-        since = self._recording_with_pending().end_of(cutter.timeline, from_milliseconds(self._started_ms)).time
-        try:
-            async with asyncio.timeout(SLOW_UPLOAD_SECONDS):
-                catalog = await read_recent_backups(self._store, since)
-        except (StoreError, TimeoutError) as error:
-            print(f"Cannot list the backups: {error!r}", flush=True)
-            return None
+        """Return the end of a lost backup that the recorder has missed. Raises `EtcdError` or `StoreError`."""
+        if self._now_ms() - cutter.confirmed_ms <= MAX_DELAY_MS:
+            return None  # That is enough for an election, but not for a backup and a rollback.
+        since_ms = self._recorded_until_ms(cutter) or self._started_ms
+        catalog = await read_recent_backups(self._store, from_milliseconds(since_ms))
         site = site_ids(self._task.history)
         return await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
 
@@ -260,6 +257,10 @@ class Recorder:
         assert self._recording is not None
         return self._recording.with_spans(upload.segment.span for upload in self._pending)
 
+    def _recorded_until_ms(self, cutter: Cutter) -> int:
+        spans = self._recording_with_pending().of_timeline(cutter.timeline)
+        return max(span.until_ms for span in (cutter.idle_span, *spans))
+
     def _is_lost(self, cutter: Cutter) -> bool:
         """Whether etcd is known to have lost the last recorded revision."""
         last = cluster_id_of(cutter.timeline), cutter.last_revision
@@ -269,9 +270,7 @@ class Recorder:
         """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
         if self._is_lost(cutter):
             return
-        spans = self._recording_with_pending().of_timeline(cutter.timeline)
-        until_ms = max(span.until_ms for span in (cutter.idle_span, *spans))
-        time = from_milliseconds(until_ms or self._now_ms())
+        time = from_milliseconds(self._recorded_until_ms(cutter) or self._now_ms())
         cluster_id = cluster_id_of(cutter.timeline)
         self._store_loss(LostRevision(cluster_id=cluster_id, revision=cutter.last_revision, time=time))
 
@@ -470,7 +469,7 @@ class Recorder:
         elif not self._pending:
             self._store_problem = ""
 
-    async def _pause_after(self, error: StoreError) -> None:
+    async def _pause_after(self, error: Exception) -> None:
         print(error, flush=True)
         self._store_problem = str(error)
         await asyncio.sleep(STORE_RETRY_SECONDS)

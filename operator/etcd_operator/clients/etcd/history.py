@@ -107,7 +107,9 @@ class HistoryReader:
 
     async def read_mark(self, lease_ids: Sequence[int]) -> int:
         """Return the newest mark with one of these IDs, or 0. This needs a leader. See `core.etcd.marks`."""
-        return max(await asyncio.gather(*map(self.granted_ttl, lease_ids)))
+        # The leases cannot be read at one moment, and a busy recorder rotates them. Two passes do not both miss them.
+        passes = [await asyncio.gather(*map(self.granted_ttl, lease_ids)) for _ in range(2)]
+        return max(map(max, passes))
 
     async def advance_mark(self, lease_ids: Sequence[int], expected: int, now_seconds: float) -> Marks:
         """Leave a mark that stands for all writes so far, unless etcd has an alarm or has lost the `expected` one.

@@ -14,7 +14,7 @@ from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import bases_in_former_stores, restore_windows
+from etcd_operator.controllers.schedule.state.recording import restore_windows, unchecked_bases
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.succession import describe_backups
 from etcd_operator.core.continuous.segments import segment_folder
@@ -180,8 +180,9 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
 
 def _describe_kept(observed: Observation) -> str:
     """Name the backups that stay, because they may have writes that a rollback of the volumes has lost."""
-    names = observed.succession.unmarked | {backup.name for backup in bases_in_former_stores(observed)}
-    kept = [backup.contents for backup in observed.good_backups[:-1] if backup.name in names]
+    names = observed.succession.unmarked | {backup.name for backup in unchecked_bases(observed)}
+    names -= set({backup.cluster_id: backup.name for backup in observed.good_backups}.values())  # These always stay.
+    kept = [backup.contents for backup in observed.good_backups if backup.name in names]
     if not kept or observed.schedule.spec.retention is None:
         return ""
     return (

@@ -43,8 +43,8 @@ class BackupManifest:
         revision, keys: Revision and key count when the snapshot was requested.
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
         key_ages: Measured just after the snapshot. None if they are unknown.
-        marks: None unless the backup could compare etcd with the earlier backups and with the recorded writes.
-        lost_revision: The entry that this comparison has added to `history`, or "".
+        marks: None for a safety snapshot, without a quorum, and after an error of etcd.
+        lost_revision: The entry for lost recorded writes that this backup has added to `history`, or "".
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.
@@ -126,7 +126,8 @@ class BackupManifest:
                     keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"]), total=total
                 )
             if marks := data.get("marks"):
-                values["marks"] = Marks(**{item.name: int(marks[item.name]) for item in fields(Marks)})
+                numbers = {name: int(marks[name]) for name in ("expected", "found", "left")}
+                values["marks"] = Marks(**numbers, has_recording=marks["has_recording"])
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
             parse_timestamp(manifest.started_at)

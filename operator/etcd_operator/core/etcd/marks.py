@@ -23,11 +23,17 @@ _MAX_MARK: Final = 9 * 10**9
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Marks:
-    """The mark that an owner expected in etcd, the one that it found, and the one that it left. 0 stands for none."""
+    """The mark that an owner expected in etcd, the one that it found, and the one that it left. 0 stands for none.
+
+    Attributes:
+        has_recording: For a backup that has also compared the recorders' marks, whether its store has a recording of
+            the cluster. None if that comparison failed.
+    """
 
     expected: int = 0
     found: int
     left: int = 0
+    has_recording: bool | None = None
 
     @property
     def is_missing(self) -> bool:

@@ -579,6 +579,71 @@ def test_backup_notices_lost_recorded_writes_without_a_recorder(world: Simulatio
     assert segments <= set(world.bucket.segment_names())
 
 
+async def refuse_listing(*_: object) -> list[str]:
+    raise StoreError("The listing has failed.")
+
+
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_backups_that_cannot_list_the_segments_expire_none_of_them(
+    world: Simulation, is_accepted: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start(world, keep_last=1, **RECORDING)
+    run_schedule(world)
+    if is_accepted:
+        world.user.accept_last_backup("a")
+    base, segments = roll_back_behind_recorder(world)
+    world.user.fill("a", 80)
+    with monkeypatch.context() as patches:
+        patches.setattr(world.bucket, "folders", refuse_listing)
+        world.wait_for_scheduled_backups(3)
+    assert segments <= set(world.bucket.segment_names())
+    world.recorders.hang = False
+    assert_held(world, base)
+
+
+def test_failed_listing_of_the_segments_keeps_no_backup(world: Simulation, monkeypatch: pytest.MonkeyPatch) -> None:
+    start(world, keep_last=1, **RECORDING)
+    monkeypatch.setattr(world.bucket, "folders", refuse_listing)
+    for _ in range(3):
+        world.user.fill("a", 2)
+        run_schedule(world)
+    assert len(world.bucket.backups) == 1
+
+
+def test_former_store_without_a_recording_keeps_no_backup(world: Simulation) -> None:
+    start(world, keep_last=1)
+    world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}}, **RECORDING)
+    run_schedule(world, 2)
+    assert len(world.bucket.backups) == 1
+
+
+def test_window_stays_open_until_the_segments_reach_a_new_base(world: Simulation) -> None:
+    start(world, keep_last=1, continuous={"enabled": True, "interval": "5m"})
+    base = last_backup(world).name
+    while base in world.bucket.backups:
+        world.user.fill("a", 1)
+        world.step(20)
+        assert world.is_ready(*SCHEDULE), message(world)
+
+
+def test_recorder_waits_for_the_store_before_it_passes_a_backup_that_it_has_missed(world: Simulation) -> None:
+    start(world, keep_last=5, **RECORDING)
+    world.recorders.hang = True
+    roll_back = world.faults.snapshot_volumes("a")
+    world.user.fill("a", 20)
+    world.wait_for_scheduled_backups(1)
+    lost = last_backup(world).name
+    world.faults.stop_operator()
+    roll_back()
+    overtake(world)
+    world.bucket.set_state("unreachable")
+    world.recorders.hang = False
+    world.run(5, seconds=3)
+    world.faults.end_all()
+    world.settle()
+    assert (is_paused(world), printed_source(world)["name"]) == (True, lost)
+
+
 def test_lost_segments_are_not_replayed_onto_a_manual_backup(world: Simulation) -> None:
     start(world, keep_last=1, **RECORDING)
     base, _ = roll_back_behind_recorder(world)
@@ -592,6 +657,7 @@ def test_lost_segments_are_not_replayed_onto_a_manual_backup(world: Simulation) 
 
 def test_last_base_in_a_former_store_stays_until_a_later_backup_is_accepted(world: Simulation) -> None:
     start(world, keep_last=1, **RECORDING)
+    run_schedule(world)
     base = last_backup(world).name
     world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}})
     run_schedule(world, 3)

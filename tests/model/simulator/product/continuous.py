@@ -57,6 +57,9 @@ class SteppedRecorder(Recorder):
                 await self._receive(data, oldest_revision, cast(HistoryReader, marks.reader(data)))
             except EtcdError as error:
                 self._etcd_problem = f"Cannot watch etcd: {error}."
+            except StoreError as error:
+                await self._pause_after(error)
+                return
         elif self._cutter:
             self._cutter.flush(self._now_ms())
         self.was_connected = data is not None
@@ -91,7 +94,7 @@ class SteppedRecorder(Recorder):
             cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}, owners=owners))
         cutter.confirm(self._now_ms())
 
-    async def _pause_after(self, error: StoreError) -> None:
+    async def _pause_after(self, error: Exception) -> None:
         self._store_problem = str(error)
 
 

@@ -105,8 +105,8 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     remedy = "If data was lost, restore a backup by name."
     if lost := _find_loss_after(observed, pause.held):  # The held backup itself may have none of the lost writes.
         cause = (
-            f"etcd has lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its volumes may "
-            "have been rolled back."
+            f"etcd seems to have lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its "
+            "volumes were rolled back, or a client has revoked the leases that serve as marks."
         )
         remedy = "To get them back, restore that revision from the store that has it."
     if not pause.stored:

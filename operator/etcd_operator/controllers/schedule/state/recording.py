@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from itertools import pairwise
+from itertools import groupby, pairwise
 
 from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
@@ -46,17 +46,33 @@ def current_span(observed: Observation) -> Span | None:
     return report.idle if is_on_time and cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
 
 
-def bases_in_former_stores(observed: Observation) -> list[BackupRecord]:
-    """Return the last backup in each store that the recorder has left, unless the user has since chosen other data.
+def unchecked_bases(observed: Observation) -> list[BackupRecord]:
+    """Return the bases of recorded writes whose mark nobody has compared with etcd's, so a rollback may have lost them.
 
-    Neither a backup nor a recorder can compare etcd with the writes that were recorded after it.
+    Each backup compares the recording in its own store, and so does the recorder. The user can accept a later backup.
     """
-    if not observed.schedule.spec.continuous.enabled:
-        return []
-    last_by_store = {backup.store: backup for backup in observed.good_backups}
-    last_by_store.pop(store_identity(observed.schedule.spec.store), None)
-    accepted_at = observed.accepted_at
-    return [backup for backup in last_by_store.values() if not accepted_at or accepted_at <= backup.taken_at]
+    bases, accepted_at = list[BackupRecord](), observed.accepted_at
+    runs = [list(run) for _, run in groupby(observed.good_backups, key=lambda item: (item.store, item.cluster_id))]
+    for run in runs:
+        is_present = run is runs[-1] and run[0].store == store_identity(observed.schedule.spec.store)
+        if is_present and run[0].cluster_id == observed.cluster.cluster_id and current_span(observed):
+            continue
+        checked = [backup for backup in run if _has_recording(backup) is not None]
+        if checked and _has_recording(checked[-1]) and (not accepted_at or accepted_at <= checked[-1].taken_at):
+            bases.append(checked[-1])
+    return bases
+
+
+def _has_recording(backup: BackupRecord) -> bool | None:
+    return backup.contents.marks.has_recording if backup.contents.marks else None
+
+
+def present_base(observed: Observation) -> BackupRecord | None:
+    """Return the base of the open window. The segments reach a new backup only up to an interval later."""
+    if (span := current_span(observed)) is None:
+        return None
+    reached = (item for item in reversed(observed.base_backups) if item.revision <= span.last_revision)
+    return next((item for item in reached if reaches(observed, item, span)), None)
 
 
 def base_of(observed: Observation, backup: BackupRecord) -> Base:
