@@ -31,7 +31,7 @@ class _MarkedEtcd(nullcontext["_MarkedEtcd"]):
         super().__init__(self)
 
     async def advance_mark(self, *_: object) -> Marks:
-        return Marks(expected=888_000_000, found=888_000_000, left=888_014_400)
+        return Marks(expected=888_000_000, found=888_014_400, left=888_014_400)
 
     async def read_mark(self, *_: object) -> int:
         return 0
