@@ -417,8 +417,10 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     heads = timelines.heads()
     if rivals := _find_rivals(catalog, timelines, heads):
         others = [last_candidate(catalog, timelines, head) for head in heads if head not in rivals]
-        copies = [_last_candidate_in(catalog, site) for site in dict.fromkeys(chain(*rivals.values()))]
-        offers = _describe_within_limit([*reversed(copies), *others], query)
+        sites = list(dict.fromkeys(chain(*rivals.values())))
+        *first, last = [*(_last_candidate_in(catalog, site) for site in reversed(sites)), *others]
+        held = (item for site in sites for item in _find_held_in(catalog, site, query.cluster))
+        offers = _describe_within_limit([*first, *held, last], query)
         return _refuse(ErrorCode.BACKUP_AMBIGUOUS, VOLUME_COPY_EXPLANATION, "Choose one.", offers)
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
         return _refuse_missing_base(catalog, query, without_base, now)
@@ -476,6 +478,13 @@ def _last_candidate_in(catalog: Catalog, site: SiteBackups) -> Candidate:
     else:
         point = Point(base=backup, revision=backup.revision, time=parse_timestamp(backup.started_at))
     return replace(Candidate.of(point), site=_describe_site(site))
+
+
+def _find_held_in(catalog: Catalog, site: SiteBackups, cluster: KnownCluster) -> list[Candidate]:
+    """Return the site's earlier points whose data its own last backup may lack."""
+    own = catalog.of_schedule("", site.last_backup.cluster_key)
+    own = replace(own, backups=tuple(backup for backup in own.backups if backup.name in site.names))
+    return [replace(item, site=_describe_site(site)) for item in find_held_backups(own, cluster)]
 
 
 def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) -> Failed:

@@ -448,3 +448,9 @@ def test_recording_that_continues_after_the_rollback_is_not_offered_with_the_los
     recorded = (segments("a1", 101, 120, 0, 50), segments("a1", 121, 900, 70, 95))
     stored = catalog(*PRODUCTION, *recorded, backup_in(EAST, 90, 800, history=LOST))
     assert offered_points(stored) == [(name_at(60), 200), (name_at(90), 900)]
+
+
+@pytest.mark.parametrize("site", [EAST, WEST])
+def test_writes_that_one_copy_has_rolled_back_are_offered_too(site: str) -> None:
+    rolled_back = (backup_in(site, 100, 300), backup_in(site, 110, 250))
+    assert name_at(100) in offered(catalog(*PRODUCTION, COPY, *rolled_back))
