@@ -305,9 +305,8 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
             if query.name or len(holders) == 1:
                 return points.popitem()[1]
         nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
-        return _refuse(
-            ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", nearest, _describe_last_backup(catalog, query)
-        )
+        advice = sentences(nearest, _describe_last_backup(catalog, query), "Choose another point.")
+        return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", advice)
     copies = VolumeCopies.of(catalog, query.cluster)
     suitable = [base for base in suitable if base.name not in copies.superseded] or suitable
     best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
