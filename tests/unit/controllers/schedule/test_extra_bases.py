@@ -44,7 +44,8 @@ class Timelapse:
             is_scheduled = now > START and not (now - START) % self.period
             if is_scheduled or find_extra_base(self._observe(now)):
                 self._take(now, is_extra=not is_scheduled)
-                obsolete = obsolete_backups(self._observe(now), timetable)
+                # The previous base stays until the next segment.
+                obsolete = obsolete_backups(self._observe(now + timedelta(seconds=10)), timetable)
                 self.backups = [backup for backup in self.backups if backup not in obsolete]
                 self.most_kept = max(self.most_kept, len(self.backups))
         return self._observe(START + duration + timedelta(seconds=5))

@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
@@ -20,7 +20,7 @@ from etcd_operator.controllers.schedule.plan.runs import find_due_run
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.resources import liveness_probe, startup_probe
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
-from etcd_operator.controllers.schedule.state.recording import current_span, restore_windows
+from etcd_operator.controllers.schedule.state.recording import current_span, present_base, restore_windows
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -354,3 +354,11 @@ def test_only_the_download_of_a_replay_test_gets_the_private_keys() -> None:
     names = [container["name"] for container in (*pod["initContainers"], *pod["containers"])]
     assert names == ["fetch", "restore", "etcd", "store"]
     assert containers_with_secret(pod, "age-keys") == ["fetch"]
+
+
+@pytest.mark.parametrize(("completed_at", "index"), [(NOW - timedelta(seconds=1), 1), (NOW, 0)])
+def test_earlier_base_is_needed_until_the_recording_has_a_time_after_the_new_one(
+    completed_at: datetime, index: int
+) -> None:
+    observed = with_backup(recorded(2), 1, completed_at=completed_at)
+    assert present_base(observed) == observed.backups[index]

@@ -71,8 +71,9 @@ def present_base(observed: Observation) -> BackupRecord | None:
     """Return the base of the open window. The segments reach a new backup only up to an interval later."""
     if (span := current_span(observed)) is None:
         return None
-    reached = (item for item in reversed(observed.base_backups) if item.revision <= span.last_revision)
-    return next((item for item in reached if reaches(observed, item, span)), None)
+    until = from_milliseconds(span.until_ms)
+    usable = (item for item in reversed(observed.base_backups) if base_of(observed, item).usable_from <= until)
+    return next((item for item in usable if reaches(observed, item, span)), None)
 
 
 def base_of(observed: Observation, backup: BackupRecord) -> Base:
