@@ -107,7 +107,7 @@ class HistoryReader:
 
     async def read_mark(self, lease_ids: Sequence[int]) -> int:
         """Return the newest mark with one of these IDs, or 0. This needs a leader. See `core.etcd.marks`."""
-        # The leases cannot be read at one moment, and a busy recorder rotates them. Two passes do not both miss them.
+        # The leases cannot be read at one moment, and a busy recorder rotates them. One pass could miss all.
         passes = [await asyncio.gather(*map(self.granted_ttl, lease_ids)) for _ in range(2)]
         return max(map(max, passes))
 

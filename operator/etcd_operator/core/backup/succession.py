@@ -188,8 +188,9 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
-    # The next backup that can read a mark must still find the one to compare it with.
-    references.update([backup.name for backup in series[:-1] if backup.marks and not latest.marks][-1:])
+    last_with_marks = next((backup for backup in reversed(series) if backup.marks), latest)
+    if last_with_marks is not latest:  # The next backup that can read a mark is compared with it.
+        references.add(last_with_marks.name)
     unmarked = _find_unmarked(series)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
