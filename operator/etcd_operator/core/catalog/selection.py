@@ -418,7 +418,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
         others = [last_candidate(catalog, timelines, head) for head in heads if head not in rivals]
         sites = list(dict.fromkeys(chain(*rivals.values())))
         *first, last = [*(_last_candidate_in(catalog, site) for site in reversed(sites)), *others]
-        held = (item for site in sites for item in _find_held_in(catalog, site, query.cluster))
+        held = [item for site in sites for item in _find_held_in(catalog, site, query.cluster)]
         offers = _describe_within_limit([*first, *held, last], query)
         return _refuse(ErrorCode.BACKUP_AMBIGUOUS, VOLUME_COPY_EXPLANATION, "Choose one.", offers)
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
