@@ -20,12 +20,15 @@ from devtools.s3_server import S3Server
 from etcd_operator.agent.catalog.listing import print_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous import recorder
+from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.continuous.prune import prune
+from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.catalog.log import parse_log
@@ -512,6 +515,42 @@ async def test_recorder_does_not_continue_a_lost_backup_with_the_same_last_write
     recording = await read_recording(lab.store, SCHEDULE)
     assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
     assert await stored_lost_revisions(lab) == [base.revision]
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+@pytest.mark.parametrize("lost", ["segments", "base"])
+async def test_replay_does_not_join_a_base_without_marks_to_another_history(lab: Lab, lost: str) -> None:
+    async def fail(*_: object) -> None:
+        return None
+
+    async def write(first_key: bytes) -> int:
+        return [await lab.put(key) for key in (first_key, b"heartbeat", b"heartbeat")][-1]
+
+    async def record() -> int:
+        async with lab.recording():
+            await write(b"recorded")
+            return await lab.wait_until_stored(await lab.put(b"later"))
+
+    async def back_up() -> BackupManifest:
+        await lab.compact(await write(b"backed up"))
+        return await lab.back_up()
+
+    lab.monkeypatch.setattr("etcd_operator.agent.backup.save.advance_mark", fail)
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"common"))
+    await lab.save_volume()
+    if lost == "segments":
+        recorded = await record()
+        await lab.roll_back_volume()
+        base = await back_up()
+    else:
+        base = await back_up()
+        await lab.roll_back_volume()
+        await write(b"recorded")
+        async with lab.recording():
+            recorded = await lab.wait_until_stored(await lab.put(b"later"))
+    with pytest.raises(AgentError, match="another history"):
+        await fetch(lab.store, base.name, lab.folder / "merged", target=MergeTarget(revision=recorded))
 
 
 async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(lab: Lab) -> None:

@@ -8,7 +8,8 @@ import asyncio
 import contextlib
 import errno
 import time
-from collections.abc import Callable, Iterator
+from array import array
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO
@@ -29,7 +30,7 @@ from etcd_operator.core.continuous.owners import advance_owners
 from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
-from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Write
+from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Overlap, Write
 
 _WRITE_BUFFER_BYTES = 2**20
 
@@ -101,7 +102,7 @@ async def _merge(
     planner = await asyncio.to_thread(MergePlanner, base, compaction=compaction, on_progress=progress.update)
     if planner.revision >= target.revision:
         return None
-    timeline = await Timeline.of_base(store, manifest)
+    timeline = await Timeline.of_base(store, manifest, planner.read_mark)
     route = await timeline.route_to(target.revision, manifest)
     first_pass = _FirstPass(planner, progress)
     for branch in route:
@@ -141,21 +142,28 @@ class _FirstPass:
         self.parts: list[_Part] = []
         self._planner = planner
         self._progress = progress
-        self._fingerprint = planner.base_fingerprint
+        self._base_revision = planner.revision
+        #: Those of the revision at which the present timeline was entered, and of each one since.
+        self._fingerprints = array("I", [planner.base_fingerprint])
+        #: The schedules whose segments of the present timeline have another history.
+        self._conflicts: dict[str, Unusable] = {}
 
     async def add_until_fork(self, parent: Timeline, branch: Branch) -> None:
         """Add the revisions with which the branch started, and repeat its revision bump."""
         planner, origin = self._planner, branch.origin
         await self.add(parent, origin.parent_revision)
-        has_same_writes = can_be_same_revision(self._fingerprint, origin.fingerprint)
+        has_same_writes = can_be_same_revision(self._fingerprints[-1], origin.fingerprint)
         if planner.revision != origin.parent_revision or not has_same_writes:
             cause = f"Cluster ID {branch.cluster_id} started with other writes than those that the store has."
             raise await parent.give_up(Unusable(cause), planner.revision)
         planner.bump(origin.revision)
-        self._fingerprint = UNKNOWN_FINGERPRINT
+        self._fingerprints = array("I", [UNKNOWN_FINGERPRINT])
 
     async def add(self, timeline: Timeline, until: int) -> None:
-        """Add the revisions up to `until`. Of overlapping segments, any intact one will do."""
+        """Add the revisions up to `until`. Of overlapping segments, any intact one will do.
+
+        Once a schedule's segments show another history, none of its later ones is used.
+        """
         planner, start = self._planner, self._planner.revision
         needed = [
             stored
@@ -163,6 +171,11 @@ class _FirstPass:
             if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
         ]
         problem: Unusable | None = None
+        self._conflicts.clear()
+        for schedule in sorted({stored.schedule for stored in needed}):
+            earlier = timeline.leading_up_to(start, schedule) if start == self._base_revision else []
+            if await _differs_from_base(planner, timeline, earlier, self._progress):
+                self._note_conflict(earlier[-1])
         self._progress.begin("Collecting", until - start)
         async with contextlib.aclosing(timeline.download_each(needed)) as contents:
             for stored in needed:
@@ -170,30 +183,86 @@ class _FirstPass:
                 if revision == until or stored.span.first_revision > revision + 1:
                     break
                 content = await anext(contents)
+                unusable = await asyncio.to_thread(self._add_segment, timeline, stored, content, until)
                 if stored.span.last_revision <= revision:
                     continue
-                if isinstance(content, Unusable):
-                    problem = content
-                    continue
-                problem = await asyncio.to_thread(self._add_records, timeline, stored, content, until)
+                problem = unusable
                 revisions = range(revision + 1, planner.revision + 1)
                 self.parts.append(_Part(stored, revisions, range(write_count, planner.write_count)))
                 self._progress.done = planner.revision - start
         if planner.revision < until:
             raise await timeline.give_up(problem, planner.revision)
 
-    def _add_records(self, timeline: Timeline, stored: StoredSegment, content: bytes, until: int) -> Unusable | None:
-        planner = self._planner
+    def _add_segment(
+        self, timeline: Timeline, stored: StoredSegment, content: bytes | Unusable, until: int
+    ) -> Unusable | None:
+        """Add the segment's new revisions, if its earlier ones are those that have been added."""
+        planner, fingerprints = self._planner, self._fingerprints
+        if isinstance(content, Unusable):
+            return content
+        if stored.schedule in self._conflicts:
+            return self._conflicts[stored.schedule]
+        start = planner.revision - len(fingerprints) + 1
         try:
-            for record in _records_in(range(planner.revision + 1, until + 1), stored, content):
-                if not can_be_same_revision(record.change.previous_fingerprint, self._fingerprint):
-                    return Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
-                planner.add(record.change.revision, _decode_writes(record))
-                planner.owner_roles = advance_owners(planner.owner_roles, record.owners, record.change.revision)
-                self._fingerprint = record.change.fingerprint
+            for record in _records_in(range(start + 1, until + 1), stored, content):
+                change = record.change
+                if not can_be_same_revision(change.previous_fingerprint, fingerprints[change.revision - start - 1]):
+                    return self._note_conflict(stored)
+                if change.revision > planner.revision:
+                    planner.add(change.revision, _decode_writes(record))
+                    planner.owner_roles = advance_owners(planner.owner_roles, record.owners, change.revision)
+                    fingerprints.append(change.fingerprint)
         except DamagedError as error:
             return timeline.note_damage(stored, error)
         return None
+
+    def _note_conflict(self, stored: StoredSegment) -> Unusable:
+        conflict = Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
+        self._conflicts[stored.schedule] = conflict
+        return conflict
+
+
+async def _differs_from_base(
+    planner: MergePlanner, timeline: Timeline, segments: Sequence[StoredSegment], progress: Progress
+) -> bool:
+    """Return whether the base has other writes than the segments that lead up to it. Raises `AgentError`.
+
+    The replay needs none of these writes. After an unreadable segment, the comparison therefore starts again.
+    """
+    overlap, reached = None, 0
+    progress.begin("Collecting", len(segments))
+    for stored in segments:
+        content = await _download_if_readable(timeline, stored)
+        progress.done += 1
+        if content is None:
+            continue
+        if overlap is None or stored.span.first_revision > reached + 1:
+            reached = stored.span.first_revision - 1
+            overlap = await asyncio.to_thread(planner.overlap_from, reached + 1)
+        revisions = range(reached + 1, planner.revision + 1)
+        reached = await asyncio.to_thread(_add_to_overlap, overlap, revisions, stored, content)
+    return overlap is not None and reached == planner.revision and overlap.differs
+
+
+async def _download_if_readable(timeline: Timeline, stored: StoredSegment) -> bytes | None:
+    try:
+        content = await timeline.download(stored)
+    except AgentError as error:
+        if error.code is not ErrorCode.DECRYPTION_KEY_MISSING:  # The schedule may have had other recipients.
+            raise
+        return None
+    return None if isinstance(content, Unusable) else content
+
+
+def _add_to_overlap(overlap: Overlap, revisions: range, stored: StoredSegment, content: bytes) -> int:
+    """Add those of the revisions that the segment has, and return the last one that the overlap then has."""
+    reached = revisions.start - 1
+    if revisions:
+        with contextlib.suppress(DamagedError):  # The replay reports the damage if it needs the segment.
+            for record in _records_in(revisions, stored, content):
+                overlap.add(_decode_writes(record))
+                reached = record.change.revision
+    return reached
 
 
 async def _write(

@@ -2,9 +2,10 @@
 
 import asyncio
 import contextlib
+import math
 import os
 from collections import deque
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final, NamedTuple, Self
@@ -33,12 +34,16 @@ from etcd_operator.core.continuous.segments import (
     to_milliseconds,
 )
 from etcd_operator.core.continuous.windows import Base
+from etcd_operator.core.etcd.marks import mark_lease_ids
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 
 #: Each download holds a segment of up to `MAX_SEGMENT_BYTES` in memory.
 MAX_CONCURRENT_DOWNLOADS: Final = 4
 _MARKER_TIMEOUT_SECONDS: Final = 20.0
+
+#: Returns the mark that a base has with one of these lease IDs, or 0.
+ReadMark = Callable[[Sequence[int]], int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +68,7 @@ class Unusable(NamedTuple):
 
 
 class Timeline:
-    """The segments of a timeline that do not end before a base or an origin. All methods can raise `AgentError`."""
+    """The segments of a timeline that a replay from a base or an origin needs. All methods can raise `AgentError`."""
 
     def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment]) -> None:
         self._store = store
@@ -73,9 +78,9 @@ class Timeline:
         self.segments = sorted(segments, key=lambda stored: (stored.segment.name, stored.schedule))
 
     @classmethod
-    async def of_base(cls, store: SegmentStore, base: BackupManifest) -> Self:
-        """List the store."""
-        return await cls._list(store, timeline_of(base.namespace, base.cluster_id), base.revision)
+    async def of_base(cls, store: SegmentStore, base: BackupManifest, read_mark: ReadMark | None = None) -> Self:
+        """List the store. With `read_mark`, include the earlier segments that are not known to precede the base."""
+        return await cls._list(store, timeline_of(base.namespace, base.cluster_id), base.revision, read_mark)
 
     @classmethod
     async def of_branch(cls, store: SegmentStore, branch: Branch) -> Self:
@@ -83,12 +88,28 @@ class Timeline:
         return await cls._list(store, branch.timeline, branch.origin.revision)
 
     @classmethod
-    async def _list(cls, store: SegmentStore, timeline: str, revision: int) -> Self:
+    async def _list(cls, store: SegmentStore, timeline: str, revision: int, read_mark: ReadMark | None = None) -> Self:
         segments: list[StoredSegment] = []
         for schedule in await recording_schedules(store):
+            # A later mark in the base proves that it has a segment's writes. During an alarm, they can follow its own.
+            mark = await asyncio.to_thread(read_mark, mark_lease_ids("recorder", schedule)) if read_mark else math.inf
             async for page in scan_segments(store, schedule, timeline):
-                segments += (StoredSegment(schedule, item) for item in page if item.span.last_revision >= revision)
+                needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)
+                segments += (StoredSegment(schedule, item) for item in needed)
         return cls(store, segments)
+
+    def leading_up_to(self, revision: int, schedule: str) -> list[StoredSegment]:
+        """Return the schedule's segments that have this revision, and those that precede them without a gap."""
+        segments: list[StoredSegment] = []
+        end = 0
+        for stored in self.segments:
+            span = stored.span
+            if stored.schedule == schedule and span.first_revision <= min(span.last_revision, revision):
+                if span.first_revision > end + 1:
+                    segments.clear()
+                segments.append(stored)
+                end = max(end, span.last_revision)
+        return segments if end >= revision else []
 
     async def route_to(self, revision: int, base: BackupManifest) -> list[Branch]:
         """Return the result of `find_route` for this timeline's base."""

@@ -12,10 +12,10 @@ The result depends only on the input. Memory holds a digest of each key and the 
 import hashlib
 import struct
 from array import array
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import BinaryIO, Final, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple
 
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
@@ -108,6 +108,38 @@ class MergePlan:
         return META_PAGES * self.page_bytes + size_bytes + hashlib.sha256().digest_size
 
 
+class Overlap:
+    """Compares the last revisions of a base with the recorded writes of the same revisions.
+
+    Two histories can have the same write at the base's revision, such as a heartbeat. A compaction keeps only the last
+    write of each key, so only those are compared.
+    """
+
+    def __init__(self, last_writes: Mapping[bytes, bytes], existing_keys: Container[bytes]) -> None:
+        """The keys and writes are digests. `last_writes` has those of the base that are within these revisions."""
+        self._last_writes = last_writes
+        self._existing_keys = existing_keys
+        self._differing_keys = set(last_writes)
+
+    @property
+    def differs(self) -> bool:
+        """The result, once the base's own revision has been added."""
+        return bool(self._differing_keys)
+
+    def add(self, writes: Iterable[Write]) -> None:
+        """Add the next recorded revision."""
+        for write in writes:
+            key = _digest(write.key)
+            if key in self._last_writes:
+                is_same = self._last_writes[key] == _digest(write.encoded)
+            else:
+                is_same = not write.version and key not in self._existing_keys
+            if is_same:
+                self._differing_keys.discard(key)
+            else:
+                self._differing_keys.add(key)
+
+
 class MergePlanner:
     """The first pass. The constructor reads the base, and raises `InvalidSnapshotError` if it cannot be merged.
 
@@ -151,6 +183,23 @@ class MergePlanner:
             on_progress(database.visited_bytes, database.header.size_bytes)
             revision, write = main_revision(entry.key), _parse_entry(entry.key, database.read_value(entry))
             self._add_write(revision, _digest(write.key), write)
+
+    def read_mark(self, lease_ids: Iterable[int]) -> int:
+        """Return the base's newest mark with one of these IDs, or 0. See `core.etcd.marks`."""
+        database, names = Database(self._base), {lease_id.to_bytes(8, "big") for lease_id in lease_ids}
+        entries = next((entries for name, entries in database.buckets() if name == b"lease"), ())
+        leases = (_decode_entry(database.read_value(entry)) for entry in entries if entry.key in names)
+        return max((lease.get(_LEASE_TTL_FIELD, 0) for lease in leases), default=0)
+
+    def overlap_from(self, first_revision: int) -> Overlap:
+        """Start to compare the base's revisions from this one on. The comparison must end before `add` is called."""
+        database, last_writes = Database(self._base), dict[bytes, bytes]()
+        for entry in _key_entries(database, reverse=True):
+            if main_revision(entry.key) < first_revision:
+                break
+            write = _parse_entry(entry.key, database.read_value(entry))
+            last_writes.setdefault(_digest(write.key), _digest(write.encoded))
+        return Overlap(last_writes, self._latest)
 
     def add(self, revision: int, writes: Iterable[Write]) -> None:
         """Append the next revision. After `DivergedError`, the planner cannot be used."""
@@ -299,9 +348,9 @@ def read_last_revision(snapshot: BinaryIO) -> tuple[int, int]:
     return revision, fingerprint_of(puts, [write.key for write in writes if not write.version])
 
 
-def _digest(key: bytes) -> bytes:
-    """Stand for a key of any length. Unlike with `hash`, nobody can find two keys that collide."""
-    return hashlib.blake2s(key, digest_size=15).digest()
+def _digest(content: bytes) -> bytes:
+    """Stand for a key or a write of any length. Unlike with `hash`, nobody can find two that collide."""
+    return hashlib.blake2s(content, digest_size=15).digest()
 
 
 def _key_entries(database: Database, *, reverse: bool = False) -> Iterator[Entry]:
@@ -328,12 +377,16 @@ def _parse_entry(name: bytes, encoded: bytes) -> Write:
     """
     if len(name) not in (REVISION_BYTES, REVISION_BYTES + 1):
         raise damaged("The database has an invalid revision.")
-    try:
-        fields = decode_fields(encoded)
-    except DamagedError:
-        raise damaged("The database has an entry that is not a key of etcd.") from None
+    fields = _decode_entry(encoded)
     version = 0 if len(name) > REVISION_BYTES else fields.get(_VERSION_FIELD, 1)
     return Write(fields.get(_KEY_FIELD, b""), encoded, version, fields.get(_LEASE_FIELD, 0))
+
+
+def _decode_entry(encoded: bytes) -> dict[int, Any]:
+    try:
+        return decode_fields(encoded)
+    except DamagedError:
+        raise damaged("The database has an entry that is not a key or a lease of etcd.") from None
 
 
 def _read_bucket(database: Database, entries: Iterable[Entry]) -> dict[bytes, bytes]:

@@ -9,7 +9,7 @@ import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -135,6 +135,21 @@ class Downloads:
         return content
 
 
+@dataclass
+class _Overlap:
+    """Takes the place of `Overlap`. A simulated base has no deletions, so only the recorded puts are compared."""
+
+    base: Backup
+    entries: list[str] = field(default_factory=list)
+
+    @property
+    def differs(self) -> bool:
+        return not set(live_puts([(0, entry) for entry in self.entries])) <= set(self.base.entries)
+
+    def add(self, writes: Iterable[str]) -> None:
+        self.entries += writes
+
+
 class _Merge:
     """Takes the place of `MergePlanner` and of its `MergePlan`. Each revision has one write, which is a log entry."""
 
@@ -160,6 +175,13 @@ class _Merge:
     @property
     def keys(self) -> int:
         return len(self.entries)
+
+    def read_mark(self, lease_ids: Iterable[int]) -> int:
+        """A simulated base has no leases, so it is compared with all segments that lead up to it."""
+        return 0
+
+    def overlap_from(self, first_revision: int) -> _Overlap:
+        return _Overlap(self.base)
 
     def add(self, revision: int, writes: Iterable[str]) -> None:
         if revision != self.revision + 1:

@@ -23,6 +23,7 @@ from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.api.cluster.spec import SUPPORTED_MINORS
 from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.etcd.marks import mark_lease_ids
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.protobuf import decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import MAX_READ_BYTES
@@ -312,6 +313,113 @@ async def test_size_is_known_before_the_file_is_written(replay: Replay) -> None:
     await replay.record()
     result = await fetch(replay.store, BASE, replay.path, target=MergeTarget(revision=21, check_size=sizes.append))
     assert 0 <= sizes[0] - result["snapshot_bytes"] <= 4 * 4096
+
+
+# --- Histories that have the same write where they would be joined
+
+Writes = list[dict[bytes, bytes | None]]
+#: The writes of the base, and the recorded writes of the same revisions.
+DIFFERENT_WRITES: dict[str, tuple[Writes, Writes]] = {
+    "other key": ([{b"new": b""}], [{b"lost": b""}]),
+    "other value": ([{b"first": b"new"}], [{b"first": b"lost"}]),
+    "other deletion": ([{b"first": None}], [{b"second": None}]),
+    "put in the base": ([{b"first": b"", b"new": b""}], [{b"first": b""}]),
+    "recorded put": ([{b"first": b""}], [{b"first": b"", b"lost": b""}]),
+    "recorded deletion": ([{b"first": b""}], [{b"first": b"", b"second": None}]),
+    "recorded key that was deleted again": ([{b"new": b""}, {b"new": b""}], [{b"lost": b""}, {b"lost": None}]),
+}
+
+
+def history_with_heartbeats(writes: Writes) -> History:
+    history = History()
+    history.write({b"first": b"", b"second": b""})
+    for values in writes:
+        history.write(values)
+    for _ in range(3):
+        history.write({b"heartbeat": b""})
+    return history
+
+
+def recorder_mark(mark: int) -> Buckets:
+    lease_id = mark_lease_ids("recorder", "auto")[1]
+    return {b"lease": {lease_id.to_bytes(8, "big"): encode_fields({1: lease_id, 2: mark})}}
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+@pytest.mark.parametrize("difference", DIFFERENT_WRITES)
+async def test_base_is_not_joined_with_another_history(replay: Replay, difference: str, is_compacted: bool) -> None:
+    own, other = map(history_with_heartbeats, DIFFERENT_WRITES[difference])
+    entries = own.entries(own.revision, compaction=own.revision if is_compacted else 0)
+    await own.save_base(replay.store, {b"key": entries} | recorder_mark(2))
+    for revision in range(2, other.write({b"later": b""}) + 1):
+        await other.save_segment(replay.store, revision, revision, mark=revision)
+    message = await replay.refusal(other.revision)
+    assert "has another history" in message
+    assert message.endswith(f"point is revision {own.revision}.")
+
+
+async def test_base_with_another_deletion_is_not_joined(replay: Replay) -> None:
+    own = history_with_heartbeats([{b"first": b"", b"second": None}])
+    other = history_with_heartbeats([{b"first": b""}])
+    await own.save_base(replay.store)
+    await other.save_segment(replay.store, 3, other.write({b"later": b""}))
+    assert "has another history" in await replay.refusal(other.revision)
+
+
+@pytest.mark.parametrize("seed", range(10))
+async def test_base_is_joined_with_its_own_history(replay: Replay, seed: int) -> None:
+    source, history = random.Random(seed), replay.history
+    start = history.write_randomly(source, 60)
+    await history.save_base(replay.store, {b"key": history.entries(start, compaction=source.randint(0, start))})
+    last = history.write_randomly(source, 20)
+    for first in range(source.randint(2, start), last + 1, 5):
+        await history.save_segment(replay.store, first, min(first + source.randint(4, 9), last))
+    assert (await replay.buckets(last))[b"key"] == history.entries(last, compaction=last)
+
+
+@pytest.mark.parametrize("fault", ["deleted", "damaged", "encrypted"])
+async def test_unusable_segment_before_the_base_prevents_no_replay(replay: Replay, fault: str) -> None:
+    history = replay.history
+    await replay.record(in_base=15)
+    await history.save_segment(replay.store, 2, 6)
+    await history.save_segment(replay.store, 12, 16)
+    name = await history.save_segment(replay.store, 7, 11, recipients=(RECIPIENT,) if fault == "encrypted" else ())
+    if fault == "deleted":
+        await replay.store.delete(name)
+    elif fault == "damaged":
+        await replay.store.put(name, b"damaged")
+    assert (await replay.buckets(31))[b"key"] == history.entries(31, compaction=31)
+
+
+async def test_lost_segments_before_a_gap_prevent_no_replay(replay: Replay) -> None:
+    own, lost = map(history_with_heartbeats, DIFFERENT_WRITES["other key"])
+    await lost.save_segment(replay.store, 2, 3)
+    await own.save_base(replay.store)
+    await own.save_segment(replay.store, 5, own.write({b"later": b""}))
+    assert (await replay.fetch(own.revision))["keys"] == len(own.keys)
+
+
+async def test_segments_that_precede_the_mark_in_the_base_are_not_read(replay: Replay) -> None:
+    history, store = replay.history, CountingStore(replay.folder / "store")
+    await replay.record(in_base=15, buckets=recorder_mark(16))
+    await fetch(store, BASE, replay.path, target=MergeTarget(revision=17))
+    reads, store.reads = store.reads, 0
+    for revision in range(2, 17):
+        await history.save_segment(replay.store, revision, revision, mark=revision)
+    await fetch(store, BASE, replay.path, target=MergeTarget(revision=17))
+    assert store.reads == reads + 1
+
+
+@pytest.mark.parametrize("length", [1, 2, 5])
+async def test_segments_of_two_schedules_are_not_joined_if_their_histories_differ(replay: Replay, length: int) -> None:
+    new, lost = map(history_with_heartbeats, DIFFERENT_WRITES["other key"])
+    await History().save_base(replay.store)
+    await lost.save_segment(replay.store, 2, lost.revision, schedule="first")
+    last = new.write({b"later": b""})
+    await new.save_segment(replay.store, 2, 2, schedule="second")
+    for first in range(3, last + 1, length):
+        await new.save_segment(replay.store, first, min(first + length - 1, last), schedule="second")
+    assert "has another history" in await replay.refusal(last)
 
 
 # --- A member's volume
