@@ -617,6 +617,18 @@ def test_former_store_without_a_recording_keeps_no_backup(world: Simulation) -> 
     assert len(world.bucket.backups) == 1
 
 
+def test_base_of_a_recording_that_began_on_an_idle_cluster_stays_in_a_former_store(world: Simulation) -> None:
+    start(world, keep_last=1)
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.settle()
+    base = last_backup(world).name
+    world.user.fill("a", 2)
+    world.run(10, seconds=3)
+    world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}})
+    run_schedule(world, 2)
+    assert base in world.bucket.backups
+
+
 def test_window_stays_open_until_the_segments_reach_a_new_base(world: Simulation) -> None:
     start(world, keep_last=1, continuous={"enabled": True, "interval": "5m"})
     base = last_backup(world).name

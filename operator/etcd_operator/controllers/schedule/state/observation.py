@@ -115,6 +115,11 @@ class BackupRecord:
     def is_missing(self) -> bool:
         return self.presence is not None and not self.presence.is_present
 
+    @property
+    def has_recording(self) -> bool | None:
+        """Whether its store had recorded writes, or None if the backup could not compare them with etcd."""
+        return self.contents.marks.has_recording if self.contents.marks else None
+
     def is_locked(self, at: datetime) -> bool:
         """Return whether the store's lock lasts until that time. Its clock may be behind, so this adds a margin."""
         return self.locked_until is not None and at < self.locked_until + MAX_CLOCK_SKEW
@@ -211,10 +216,14 @@ class Observation:
 
     @property
     def base_backups(self) -> tuple[BackupRecord, ...]:
-        """The good backups that a replay can use: in the present store, and not from a later minor version."""
+        """The good backups that a replay can use: in the present store, and not from a later minor version.
+
+        One from before the recording is omitted, because `unchecked_bases` would not know that writes depend on it.
+        """
         store, version = store_identity(self.schedule.spec.store), version_key(self.cluster.version or "")[:2]
         stored = (item for item in self.good_backups if item.store == store and not item.has_released_segments)
-        return tuple(item for item in stored if not version or version_key(item.etcd_version)[:2] <= version)
+        recorded = (item for item in stored if item.has_recording is not False)
+        return tuple(item for item in recorded if not version or version_key(item.etcd_version)[:2] <= version)
 
     @property
     def backup_catalog(self) -> CatalogSummary | None:

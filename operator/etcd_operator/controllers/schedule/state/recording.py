@@ -57,14 +57,10 @@ def unchecked_bases(observed: Observation) -> list[BackupRecord]:
         is_present = run is runs[-1] and run[0].store == store_identity(observed.schedule.spec.store)
         if is_present and run[0].cluster_id == observed.cluster.cluster_id and current_span(observed):
             continue
-        checked = [backup for backup in run if _has_recording(backup) is not None]
-        if checked and _has_recording(checked[-1]) and (not accepted_at or accepted_at <= checked[-1].taken_at):
+        checked = [backup for backup in run if backup.has_recording is not None]
+        if checked and checked[-1].has_recording and (not accepted_at or accepted_at <= checked[-1].taken_at):
             bases.append(checked[-1])
     return bases
-
-
-def _has_recording(backup: BackupRecord) -> bool | None:
-    return backup.contents.marks.has_recording if backup.contents.marks else None
 
 
 def present_base(observed: Observation) -> BackupRecord | None:
