@@ -127,7 +127,8 @@ class BackupManifest:
                 )
             if marks := data.get("marks"):
                 numbers = {name: int(marks[name]) for name in ("expected", "found", "left")}
-                values["marks"] = Marks(**numbers, has_recording=marks["has_recording"])
+                has_recording = None if marks["has_recording"] is None else bool(marks["has_recording"])
+                values["marks"] = Marks(**numbers, has_recording=has_recording)
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
             parse_timestamp(manifest.started_at)

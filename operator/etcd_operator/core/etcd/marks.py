@@ -26,8 +26,8 @@ class Marks:
     """The mark that an owner expected in etcd, the one that it found, and the one that it left. 0 stands for none.
 
     Attributes:
-        has_recording: For a backup that has also compared the recorders' marks, whether its store has a recording of
-            the cluster. None if that comparison failed.
+        has_recording: For a backup that has also compared the recorders' marks, whether one of their folders has
+            segments. None if that comparison failed.
     """
 
     expected: int = 0
