@@ -386,8 +386,8 @@ async def test_compaction_at_the_first_revision_passes_the_test(lab: Lab) -> Non
 async def record_abandoned_history(lab: Lab) -> None:
     """Record three revisions that a rollback of the volume will discard."""
     await lab.put(b"common")
-    await lab.save_volume()
     await lab.back_up()
+    await lab.save_volume()
     for number in range(3):
         await lab.wait_until_stored(await lab.put(b"abandoned-%d" % number))
 
