@@ -48,7 +48,7 @@ async def find_deletion(store: SegmentStore, bases: Sequence[BackupManifest], se
 def _search_segment(search: DeletionSearch, stored: StoredSegment, content: bytes | Unusable) -> None:
     advice = "Cannot search it for the deletion. Choose a backup or a time."
     if isinstance(content, Unusable):
-        raise RefusedError(f"{content.cause} {advice}")
+        raise content.error or RefusedError(f"{content.cause} {advice}")
     try:
         records = read_records(stored.span, content)
         relevant = [record for record in records if any(suffix in record.change.events for suffix in search.suffixes)]

@@ -9,7 +9,7 @@ import contextlib
 import errno
 import time
 from array import array
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import BinaryIO
@@ -20,7 +20,7 @@ from google.protobuf.message import DecodeError
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.codec import Record, read_records
-from etcd_operator.agent.continuous.timeline import StoredSegment, Timeline, Unusable
+from etcd_operator.agent.continuous.timeline import StoredSegment, Timeline, Unusable, cannot_replay
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError
@@ -145,8 +145,6 @@ class _FirstPass:
         self._base_revision = planner.revision
         #: Those of the revision at which the present timeline was entered, and of each one since.
         self._fingerprints = array("I", [planner.base_fingerprint])
-        #: The schedules whose segments of the present timeline have another history.
-        self._conflicts: dict[str, Unusable] = {}
 
     async def add_until_fork(self, parent: Timeline, branch: Branch) -> None:
         """Add the revisions with which the branch started, and repeat its revision bump."""
@@ -160,31 +158,25 @@ class _FirstPass:
         self._fingerprints = array("I", [UNKNOWN_FINGERPRINT])
 
     async def add(self, timeline: Timeline, until: int) -> None:
-        """Add the revisions up to `until`. Of overlapping segments, any intact one will do.
-
-        Once a schedule's segments show another history, none of its later ones is used.
-        """
+        """Add the revisions up to `until`. Of overlapping segments, any intact one will do, but all must agree."""
         planner, start = self._planner, self._planner.revision
         needed = [
             stored
             for stored in timeline.segments
             if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
         ]
+        if start == self._base_revision:
+            for schedule in sorted({stored.schedule for stored in needed}):
+                await _compare_with_base(planner, timeline, schedule)
         problem: Unusable | None = None
-        self._conflicts.clear()
-        for schedule in sorted({stored.schedule for stored in needed}):
-            earlier = timeline.leading_up_to(start, schedule) if start == self._base_revision else []
-            if await _differs_from_base(planner, timeline, earlier, self._progress):
-                self._note_conflict(earlier[-1])
         self._progress.begin("Collecting", until - start)
         async with contextlib.aclosing(timeline.download_each(needed)) as contents:
             for stored in needed:
                 revision, write_count = planner.revision, planner.write_count
-                if revision == until or stored.span.first_revision > revision + 1:
+                if stored.span.first_revision > revision + 1:
                     break
-                content = await anext(contents)
-                unusable = await asyncio.to_thread(self._add_segment, timeline, stored, content, until)
-                if stored.span.last_revision <= revision:
+                unusable = await asyncio.to_thread(self._add_segment, timeline, stored, await anext(contents), until)
+                if min(stored.span.last_revision, until) <= revision:
                     continue
                 problem = unusable
                 revisions = range(revision + 1, planner.revision + 1)
@@ -196,72 +188,61 @@ class _FirstPass:
     def _add_segment(
         self, timeline: Timeline, stored: StoredSegment, content: bytes | Unusable, until: int
     ) -> Unusable | None:
-        """Add the segment's new revisions, if its earlier ones are those that have been added."""
-        planner, fingerprints = self._planner, self._fingerprints
+        """Compare the revisions that have been added with the segment's, and add its later ones."""
         if isinstance(content, Unusable):
             return content
-        if stored.schedule in self._conflicts:
-            return self._conflicts[stored.schedule]
+        planner, fingerprints = self._planner, self._fingerprints
         start = planner.revision - len(fingerprints) + 1
         try:
             for record in _records_in(range(start + 1, until + 1), stored, content):
-                change = record.change
-                if not can_be_same_revision(change.previous_fingerprint, fingerprints[change.revision - start - 1]):
-                    return self._note_conflict(stored)
+                change, index = record.change, record.change.revision - start
+                if not can_be_same_revision(change.previous_fingerprint, fingerprints[index - 1]):
+                    raise _another_history(stored, change.revision - 1)
                 if change.revision > planner.revision:
                     planner.add(change.revision, _decode_writes(record))
                     planner.owner_roles = advance_owners(planner.owner_roles, record.owners, change.revision)
                     fingerprints.append(change.fingerprint)
+                elif not can_be_same_revision(change.fingerprint, fingerprints[index]):
+                    raise _another_history(stored, change.revision - 1)
         except DamagedError as error:
             return timeline.note_damage(stored, error)
         return None
 
-    def _note_conflict(self, stored: StoredSegment) -> Unusable:
-        conflict = Unusable(f"Segment {stored} has another history, as after a rollback of etcd's volumes.")
-        self._conflicts[stored.schedule] = conflict
-        return conflict
+
+def _another_history(stored: StoredSegment, nearest_revision: int) -> AgentError:
+    return cannot_replay(
+        f"Segment {stored} has another history, as after a rollback of etcd's volumes.", nearest_revision
+    )
 
 
-async def _differs_from_base(
-    planner: MergePlanner, timeline: Timeline, segments: Sequence[StoredSegment], progress: Progress
-) -> bool:
-    """Return whether the base has other writes than the segments that lead up to it. Raises `AgentError`.
+async def _compare_with_base(planner: MergePlanner, timeline: Timeline, schedule: str) -> None:
+    """Raise `AgentError` if the base has other writes than the schedule's segments that lead up to it.
 
-    The replay needs none of these writes. After an unreadable segment, the comparison therefore starts again.
+    The replay needs none of these writes. After an unusable segment, the comparison therefore only starts again.
     """
+    segments = timeline.leading_up_to(planner.revision, schedule)
     overlap, reached = None, 0
-    progress.begin("Collecting", len(segments))
-    for stored in segments:
-        content = await _download_if_readable(timeline, stored)
-        progress.done += 1
-        if content is None:
-            continue
-        if overlap is None or stored.span.first_revision > reached + 1:
-            reached = stored.span.first_revision - 1
-            overlap = await asyncio.to_thread(planner.overlap_from, reached + 1)
-        revisions = range(reached + 1, planner.revision + 1)
-        reached = await asyncio.to_thread(_add_to_overlap, overlap, revisions, stored, content)
-    return overlap is not None and reached == planner.revision and overlap.differs
-
-
-async def _download_if_readable(timeline: Timeline, stored: StoredSegment) -> bytes | None:
-    try:
-        content = await timeline.download(stored)
-    except AgentError as error:
-        if error.code is not ErrorCode.DECRYPTION_KEY_MISSING:  # The schedule may have had other recipients.
-            raise
-        return None
-    return None if isinstance(content, Unusable) else content
+    async with contextlib.aclosing(timeline.download_each(segments)) as contents:
+        for stored in segments:
+            content = await anext(contents)
+            if isinstance(content, Unusable) or reached == planner.revision:
+                continue
+            if overlap is None or stored.span.first_revision > reached + 1:
+                reached = stored.span.first_revision - 1
+                overlap = await asyncio.to_thread(planner.overlap_from, reached + 1)
+            revisions = range(reached + 1, planner.revision + 1)
+            reached = await asyncio.to_thread(_add_to_overlap, overlap, revisions, stored, content)
+    if overlap and reached == planner.revision and overlap.differs:
+        raise _another_history(segments[-1], planner.revision)
 
 
 def _add_to_overlap(overlap: Overlap, revisions: range, stored: StoredSegment, content: bytes) -> int:
     """Add those of the revisions that the segment has, and return the last one that the overlap then has."""
     reached = revisions.start - 1
-    if revisions:
-        with contextlib.suppress(DamagedError):  # The replay reports the damage if it needs the segment.
-            for record in _records_in(revisions, stored, content):
-                overlap.add(_decode_writes(record))
-                reached = record.change.revision
+    with contextlib.suppress(DamagedError):  # The replay reports the damage if it needs the segment.
+        for record in _records_in(revisions, stored, content):
+            overlap.add(record.change.revision, _decode_writes(record))
+            reached = record.change.revision
     return reached
 
 
@@ -277,7 +258,7 @@ async def _write(
         for part in needed:
             content = await anext(contents)
             if isinstance(content, Unusable):
-                raise StoreError(f"The store changed during the replay. {content.cause}")
+                raise content.error or StoreError(f"The store changed during the replay. {content.cause}")
             records = _records_in(part.revisions, part.stored, content)
             revisions = ((record.change.revision, _decode_writes(record)) for record in records)
             await asyncio.to_thread(writer.copy_revisions, part.writes.start, revisions)

@@ -62,9 +62,15 @@ class StoredSegment:
 
 
 class Unusable(NamedTuple):
-    """Why a segment cannot be replayed, as a sentence."""
+    """Why a segment cannot be replayed, as a sentence, and the error if it is the store or the key that is at fault."""
 
     cause: str
+    error: AgentError | None = None
+
+
+def cannot_replay(cause: str, nearest_revision: int) -> AgentError:
+    message = f"{cause} The nearest restorable point is revision {nearest_revision}."
+    return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
 
 
 class Timeline:
@@ -91,7 +97,7 @@ class Timeline:
     async def _list(cls, store: SegmentStore, timeline: str, revision: int, read_mark: ReadMark | None = None) -> Self:
         segments: list[StoredSegment] = []
         for schedule in await recording_schedules(store):
-            # A later mark in the base proves that it has a segment's writes. During an alarm, they can follow its own.
+            # Only a later mark proves that the base has a segment's writes, because none is left during an alarm.
             mark = await asyncio.to_thread(read_mark, mark_lease_ids("recorder", schedule)) if read_mark else math.inf
             async for page in scan_segments(store, schedule, timeline):
                 needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)
@@ -128,11 +134,18 @@ class Timeline:
             return self.note_damage(stored, error)
 
     async def download_each(self, segments: Sequence[StoredSegment]) -> AsyncGenerator[bytes | Unusable, None]:
-        """Yield the result of `download` for each segment in order, while the next ones are downloaded."""
+        """Yield the result or the error of `download` for each segment in order, while the next ones are downloaded."""
+
+        async def try_download(stored: StoredSegment) -> bytes | Unusable:
+            try:
+                return await self.download(stored)
+            except AgentError as error:
+                return Unusable(str(error), error)
+
         downloads: deque[asyncio.Task[bytes | Unusable]] = deque()
         try:
             for stored in segments:
-                downloads.append(asyncio.create_task(self.download(stored)))
+                downloads.append(asyncio.create_task(try_download(stored)))
                 if len(downloads) > MAX_CONCURRENT_DOWNLOADS:
                     yield await downloads.popleft()
             while downloads:
@@ -148,6 +161,8 @@ class Timeline:
 
     async def give_up(self, problem: Unusable | None, nearest_revision: int) -> AgentError:
         """Return the error. Try to mark a damaged segment in the way, so that its schedule takes a new base."""
+        if problem and problem.error:
+            return problem.error
         intact = (stored.span for stored in self.segments if stored not in self._damaged)
         since_ms = max((span.until_ms for span in intact if span.last_revision <= nearest_revision), default=0)
         for stored in self._damaged:
@@ -157,8 +172,7 @@ class Timeline:
                     async with asyncio.timeout(_MARKER_TIMEOUT_SECONDS):
                         await self._store.put(stored_name(stored.schedule, marker), b"")
         cause = problem.cause if problem else f"The segment with revision {nearest_revision + 1} was deleted."
-        message = f"{cause} The nearest restorable point is revision {nearest_revision}."
-        return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
+        return cannot_replay(cause, nearest_revision)
 
     async def read_arrivals(self, stored: StoredSegment) -> list[int] | Unusable:
         """Return when each revision of the segment arrived, in Unix milliseconds."""

@@ -11,10 +11,12 @@ The result depends only on the input. Memory holds a digest of each key and the 
 
 import hashlib
 import struct
+import zlib
 from array import array
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
+from itertools import takewhile
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from etcd_operator.core.etcd.auth import decode_owner_role
@@ -111,33 +113,41 @@ class MergePlan:
 class Overlap:
     """Compares the last revisions of a base with the recorded writes of the same revisions.
 
-    Two histories can have the same write at the base's revision, such as a heartbeat. A compaction keeps only the last
-    write of each key, so only those are compared.
+    Two histories can have the same write at the base's revision, such as a heartbeat. In one history, the recording has
+    each write of the base, and the base has each recorded one unless a compaction could remove it.
     """
 
-    def __init__(self, last_writes: Mapping[bytes, bytes], existing_keys: Container[bytes]) -> None:
-        """The keys and writes are digests. `last_writes` has those of the base that are within these revisions."""
-        self._last_writes = last_writes
+    def __init__(self, base_writes: Iterable[tuple[int, bytes]], existing_keys: Container[bytes]) -> None:
+        """`base_writes` are pairs of a revision and `Write.encoded`, newest first. The keys are digests."""
+        self._revisions, self._checksums = array("q"), array("I")
+        for revision, encoded in base_writes:
+            self._revisions.append(revision)
+            self._checksums.append(zlib.crc32(encoded))
         self._existing_keys = existing_keys
-        self._differing_keys = set(last_writes)
+        self._has_unrecorded_write = False
+        #: The keys whose last recorded write so far is not in the base.
+        self._missing_keys: set[bytes] = set()
 
     @property
     def differs(self) -> bool:
         """The result, once the base's own revision has been added."""
-        return bool(self._differing_keys)
+        return self._has_unrecorded_write or bool(self._missing_keys)
 
-    def add(self, writes: Iterable[Write]) -> None:
+    def add(self, revision: int, writes: Iterable[Write]) -> None:
         """Add the next recorded revision."""
+        unrecorded = set()
+        while self._revisions and self._revisions[-1] == revision:
+            self._revisions.pop()
+            unrecorded.add(self._checksums.pop())
+        checksums = frozenset(unrecorded)
         for write in writes:
-            key = _digest(write.key)
-            if key in self._last_writes:
-                is_same = self._last_writes[key] == _digest(write.encoded)
+            key, checksum = _digest(write.key), zlib.crc32(write.encoded)
+            unrecorded.discard(checksum)
+            if checksum in checksums or not (write.version or key in self._existing_keys):
+                self._missing_keys.discard(key)
             else:
-                is_same = not write.version and key not in self._existing_keys
-            if is_same:
-                self._differing_keys.discard(key)
-            else:
-                self._differing_keys.add(key)
+                self._missing_keys.add(key)
+        self._has_unrecorded_write |= bool(unrecorded)
 
 
 class MergePlanner:
@@ -193,13 +203,9 @@ class MergePlanner:
 
     def overlap_from(self, first_revision: int) -> Overlap:
         """Start to compare the base's revisions from this one on. The comparison must end before `add` is called."""
-        database, last_writes = Database(self._base), dict[bytes, bytes]()
-        for entry in _key_entries(database, reverse=True):
-            if main_revision(entry.key) < first_revision:
-                break
-            write = _parse_entry(entry.key, database.read_value(entry))
-            last_writes.setdefault(_digest(write.key), _digest(write.encoded))
-        return Overlap(last_writes, self._latest)
+        database = Database(self._base)
+        writes = ((main_revision(item.key), database.read_value(item)) for item in _key_entries(database, reverse=True))
+        return Overlap(takewhile(lambda write: write[0] >= first_revision, writes), self._latest)
 
     def add(self, revision: int, writes: Iterable[Write]) -> None:
         """Append the next revision. After `DivergedError`, the planner cannot be used."""
@@ -348,9 +354,9 @@ def read_last_revision(snapshot: BinaryIO) -> tuple[int, int]:
     return revision, fingerprint_of(puts, [write.key for write in writes if not write.version])
 
 
-def _digest(content: bytes) -> bytes:
-    """Stand for a key or a write of any length. Unlike with `hash`, nobody can find two that collide."""
-    return hashlib.blake2s(content, digest_size=15).digest()
+def _digest(key: bytes) -> bytes:
+    """Stand for a key of any length. Unlike with `hash`, nobody can find two keys that collide."""
+    return hashlib.blake2s(key, digest_size=15).digest()
 
 
 def _key_entries(database: Database, *, reverse: bool = False) -> Iterator[Entry]:

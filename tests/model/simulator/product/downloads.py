@@ -146,7 +146,7 @@ class _Overlap:
     def differs(self) -> bool:
         return not set(live_puts([(0, entry) for entry in self.entries])) <= set(self.base.entries)
 
-    def add(self, writes: Iterable[str]) -> None:
+    def add(self, revision: int, writes: Iterable[str]) -> None:
         self.entries += writes
 
 

@@ -345,6 +345,15 @@ def recorder_mark(mark: int) -> Buckets:
     return {b"lease": {lease_id.to_bytes(8, "big"): encode_fields({1: lease_id, 2: mark})}}
 
 
+class ArchivingStore(Folder):
+    archived = ""
+
+    def read(self, name: str) -> AsyncGenerator[bytes, None]:
+        if name == self.archived:
+            raise StoreError("The object is archived.")
+        return super().read(name)
+
+
 @pytest.mark.parametrize("is_compacted", [False, True])
 @pytest.mark.parametrize("difference", DIFFERENT_WRITES)
 async def test_base_is_not_joined_with_another_history(replay: Replay, difference: str, is_compacted: bool) -> None:
@@ -377,7 +386,7 @@ async def test_base_is_joined_with_its_own_history(replay: Replay, seed: int) ->
     assert (await replay.buckets(last))[b"key"] == history.entries(last, compaction=last)
 
 
-@pytest.mark.parametrize("fault", ["deleted", "damaged", "encrypted"])
+@pytest.mark.parametrize("fault", ["deleted", "damaged", "encrypted", "unreadable"])
 async def test_unusable_segment_before_the_base_prevents_no_replay(replay: Replay, fault: str) -> None:
     history = replay.history
     await replay.record(in_base=15)
@@ -388,6 +397,9 @@ async def test_unusable_segment_before_the_base_prevents_no_replay(replay: Repla
         await replay.store.delete(name)
     elif fault == "damaged":
         await replay.store.put(name, b"damaged")
+    elif fault == "unreadable":
+        replay.store = ArchivingStore(replay.folder / "store")
+        replay.store.archived = name
     assert (await replay.buckets(31))[b"key"] == history.entries(31, compaction=31)
 
 
@@ -420,6 +432,26 @@ async def test_segments_of_two_schedules_are_not_joined_if_their_histories_diffe
     for first in range(3, last + 1, length):
         await new.save_segment(replay.store, first, min(first + length - 1, last), schedule="second")
     assert "has another history" in await replay.refusal(last)
+
+
+@pytest.mark.parametrize("schedule", ["earlier", "later"])
+@pytest.mark.parametrize("target", [3, 5])
+async def test_revision_that_two_schedules_have_with_other_writes_is_refused(
+    replay: Replay, schedule: str, target: int
+) -> None:
+    new, lost = map(history_with_heartbeats, DIFFERENT_WRITES["other key"])
+    await History().save_base(replay.store)
+    await lost.save_segment(replay.store, 2, lost.revision, schedule="first")
+    await new.save_segment(replay.store, 2, new.revision, schedule=schedule)
+    assert (await replay.refusal(target)).endswith("point is revision 2.")
+    assert (await replay.fetch(2))["keys"] == 2
+
+
+async def test_segment_that_only_repeats_revisions_needs_no_key(replay: Replay) -> None:
+    await replay.record()
+    for first in (8, 19):
+        await replay.history.save_segment(replay.store, first, first + 2, schedule="other", recipients=(RECIPIENT,))
+    assert (await replay.fetch(21))["revision"] == 21
 
 
 # --- A member's volume
