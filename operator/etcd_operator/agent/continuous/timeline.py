@@ -132,20 +132,15 @@ class Timeline:
             return Unusable(f"Segment {stored} was deleted.")
         except DamagedError as error:
             return self.note_damage(stored, error)
+        except AgentError as error:  # Another schedule may have the same revisions.
+            return Unusable(str(error), error)
 
     async def download_each(self, segments: Sequence[StoredSegment]) -> AsyncGenerator[bytes | Unusable, None]:
-        """Yield the result or the error of `download` for each segment in order, while the next ones are downloaded."""
-
-        async def try_download(stored: StoredSegment) -> bytes | Unusable:
-            try:
-                return await self.download(stored)
-            except AgentError as error:
-                return Unusable(str(error), error)
-
+        """Yield the result of `download` for each segment in order, while the next ones are downloaded."""
         downloads: deque[asyncio.Task[bytes | Unusable]] = deque()
         try:
             for stored in segments:
-                downloads.append(asyncio.create_task(try_download(stored)))
+                downloads.append(asyncio.create_task(self.download(stored)))
                 if len(downloads) > MAX_CONCURRENT_DOWNLOADS:
                     yield await downloads.popleft()
             while downloads:

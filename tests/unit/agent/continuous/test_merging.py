@@ -454,6 +454,14 @@ async def test_segment_that_only_repeats_revisions_needs_no_key(replay: Replay) 
     assert (await replay.fetch(21))["revision"] == 21
 
 
+async def test_point_is_located_in_the_segment_that_needs_no_key(replay: Replay) -> None:
+    await replay.record()
+    await replay.history.save_segment(replay.store, 11, 14, schedule="other", recipients=(RECIPIENT,))
+    time = from_milliseconds(arrival_ms(13))
+    assert await locate(replay.store, replay.base, time=None, revision=13) == (13, time)
+    assert await locate(replay.store, replay.base, time=time, revision=None) == (13, time)
+
+
 # --- A member's volume
 
 
