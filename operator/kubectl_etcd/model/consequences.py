@@ -38,7 +38,7 @@ def of_data(cluster: EtcdCluster, source: Source, data: EtcdBackup | Point | Non
     if isinstance(data, EtcdBackup):
         lines = _of_backup(cluster, data, now)
     elif data:
-        lines = _of_point(cluster, data, now)
+        lines = _of_point(cluster, source, data, now)
     else:
         lines = _of_unknown_point(source, now)
     if source.is_latest and data and cluster.status.phase != "QuorumLost":
@@ -62,13 +62,16 @@ def _of_backup(cluster: EtcdCluster, backup: EtcdBackup, now: datetime) -> list[
     ]
 
 
-def _of_point(cluster: EtcdCluster, point: Point, now: datetime) -> list[str]:
+def _of_point(cluster: EtcdCluster, source: Source, point: Point, now: datetime) -> list[str]:
     base = point.base
     data = f"backup {base.name} (revision: {base.revision}, keys: {base.keys})"
     if point.needs_replay:
         end = f"revision {point.revision}" if point.revision else timestamp(point.time)
         data += f" and the recorded writes up to {end}"
-    lines = [f"All data is replaced with {data}.", f"All writes after {moment(point.time, now)} are lost."]
+    # Only its segment shows the time of a revision in the middle of the recording.
+    is_time_known = not (source.revision and point.needs_replay)
+    lost = f"All writes after {moment(point.time, now)} are lost." if is_time_known else "All later writes are lost."
+    lines = [f"All data is replaced with {data}.", lost]
     if point.note:
         lines.append(point.note)
     if point.needs_replay:

@@ -121,6 +121,13 @@ def test_confirmation_shows_the_exact_point() -> None:
     ]
 
 
+def test_confirmation_gives_no_time_for_a_revision_in_the_middle_of_the_recording() -> None:
+    target = Target(revision=120)
+    point = preview(catalog(), target=target)
+    assert isinstance(point, Point)
+    assert consequences.of_data(cluster(), PLACE.source(None, target), point, NOW)[1] == "All later writes are lost."
+
+
 def test_empty_backup_of_a_recreated_cluster_is_not_the_latest() -> None:
     assert preview(catalog(stored("s-20300101-1200", age=0, cluster_id="e2", keys=0))) == latest_point()
 
