@@ -31,7 +31,7 @@ from etcd_operator.core.backup.restore_history import (
     request_entries,
     with_site,
 )
-from etcd_operator.core.continuous.segments import Span
+from etcd_operator.core.continuous.segments import Span, from_milliseconds
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
@@ -204,12 +204,21 @@ def next_base_time(observed: Observation) -> datetime | None:
         return last.created_at + FAILED_BASE_INTERVAL * (1 << min(stored_in_vain, MAX_BASE_DOUBLINGS))
     if not last.is_extra or last.cluster_id != observed.cluster.cluster_id:
         return None
+    if last.has_recording is False and _has_recording_begun_since(observed, last.created_at):
+        return None
     return last.created_at + _extra_base_interval(observed)
+
+
+def _has_recording_begun_since(observed: Observation, time: datetime) -> bool:
+    spans = observed.recorder.recording.spans if observed.recorder.recording else ()
+    starts = [from_milliseconds(span.since_ms) for span in spans if span.is_timed]
+    return bool(starts) and min(starts) >= time
 
 
 def _extra_base_interval(observed: Observation) -> timedelta:
     """Slow down if the recorder keeps losing its place, because each gap needs a base of its own."""
-    recent = (backup for backup in observed.base_backups if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
+    attempts = (*observed.base_backups, *(item for item in observed.good_backups if item.has_recording is False))
+    recent = (backup for backup in attempts if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
     count = sum(backup.is_extra and backup.cluster_id == observed.cluster.cluster_id for backup in recent)
     excess = min(max(count - PROMPT_EXTRA_BASES, 0), MAX_BASE_DOUBLINGS)
     return min(EXTRA_BASE_INTERVAL * (1 << 2 * excess), MAX_EXTRA_BASE_INTERVAL)
