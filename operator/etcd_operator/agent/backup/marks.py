@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Final
 
 from etcd_operator.agent.store.errors import StoreError
@@ -15,7 +15,7 @@ from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import timeline_of_backup
-from etcd_operator.core.continuous.segments import Recording
+from etcd_operator.core.continuous.segments import Recording, cluster_id_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.marks import Marks, mark_lease_ids
 from etcd_operator.core.etcd.model import hex_id
@@ -47,39 +47,46 @@ async def compare_recordings(
         return backup
     try:
         async with asyncio.timeout(COMPARISON_TIMEOUT_SECONDS), connect() as reader:
-            recordings = await _read_recordings(reader, store, parse_schedule_name(backup.name))
-            lost = await _find_loss(reader, recordings, backup)
+            recordings = await read_marked_recordings(reader, store, including=parse_schedule_name(backup.name))
+            default_time = parse_timestamp(backup.started_at) - timedelta(seconds=1)
+            losses = await find_lost_recordings(reader, recordings, timeline_of_backup(backup), default_time)
     except (EtcdError, StoreError, TimeoutError) as error:
         print(f"Cannot compare etcd with the recorded writes: {error!r}", flush=True)
         return backup
+    known = lost_revisions(backup.history)
+    lost = next((lost for lost in losses if not any(map(lost.is_same_revision, known))), None)
     has_recording = any(recording.spans for recording in recordings.values())
     backup = replace(backup, marks=replace(backup.marks, has_recording=has_recording))
     return replace(backup, lost_revision=lost.entry, history=(*backup.history, lost.entry)) if lost else backup
 
 
-async def _read_recordings(reader: HistoryReader, store: BackupStore, own_schedule: str) -> dict[str, Recording]:
-    """A folder whose recorder has no mark in this etcd is most likely another cluster's, and can take long to list."""
+async def read_marked_recordings(
+    reader: HistoryReader, store: BackupStore, *, including: str = ""
+) -> dict[str, Recording]:
+    """Return the recordings of the schedules whose recorders have a mark in etcd, and that of `including`.
+
+    Any other folder is most likely another cluster's, and can take long to list. Raises `EtcdError` or `StoreError`.
+    """
     return {
         schedule: await read_recording(store, schedule)
         for schedule in await recording_schedules(store)
-        if schedule == own_schedule or await reader.read_mark(mark_lease_ids("recorder", schedule))
+        if schedule == including or await reader.read_mark(mark_lease_ids("recorder", schedule))
     }
 
 
-async def _find_loss(
-    reader: HistoryReader, recordings: Mapping[str, Recording], backup: BackupManifest
-) -> LostRevision | None:
-    """Return the end of a recording whose mark etcd has lost, unless the backup's history already has that loss."""
-    timeline = timeline_of_backup(backup)
+async def find_lost_recordings(
+    reader: HistoryReader, recordings: Mapping[str, Recording], timeline: str, default_time: datetime
+) -> list[LostRevision]:
+    """Return the end of each recording of the timeline whose last mark etcd has lost. Raises `EtcdError`."""
+    losses = []
     for schedule, recording in recordings.items():
         # The mark is read after the listing, because a running recorder advances both.
         if await reader.read_mark(mark_lease_ids("recorder", schedule)) >= recording.last_mark(timeline):
             continue
         cluster_id, _ = await reader.head()
-        if hex_id(cluster_id) != backup.cluster_id:
+        if hex_id(cluster_id) != cluster_id_of(timeline):
             raise EtcdError(ErrorKind.UNAVAILABLE, "another etcd cluster responded")
-        lost = recording.end_of(timeline, parse_timestamp(backup.started_at) - timedelta(seconds=1))
-        if not any(map(lost.is_same_revision, lost_revisions(backup.history))):
-            noticed = lost_revisions(marker.entry for marker in recording.history)
-            return next(filter(lost.is_same_revision, noticed), lost)
-    return None
+        lost = recording.end_of(timeline, default_time)
+        noticed = lost_revisions(marker.entry for marker in recording.history)
+        losses.append(next(filter(lost.is_same_revision, noticed), lost))
+    return losses

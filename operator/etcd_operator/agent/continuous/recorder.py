@@ -18,15 +18,20 @@ from typing import Final
 
 from pydantic import TypeAdapter
 
+from etcd_operator.agent.backup.marks import read_marked_recordings
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
-from etcd_operator.agent.continuous.missed_bases import find_lost_base, read_recent_backups
+from etcd_operator.agent.continuous.missed_losses import (
+    find_losses_of_other_recorders,
+    find_lost_base,
+    read_recent_backups,
+)
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
-from etcd_operator.agent.store.segments import read_recording, stored_name
+from etcd_operator.agent.store.segments import read_recording, read_recordings, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import Change, HistoryReader
@@ -211,21 +216,37 @@ class Recorder:
         """Return the cutter for a new connection, with a gap after writes that etcd has lost."""
         mark = await reader.read_mark(self._mark_ids)
         cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
-        if lost := await self._find_lost_base(reader, cutter):
+        if lost := await self._find_missed_loss(reader, cutter):
             self._skip_to(lost.revision)
             self._store_loss(lost)
             cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
         await self._leave_mark(reader, cutter)
         return cutter
 
-    async def _find_lost_base(self, reader: HistoryReader, cutter: Cutter) -> LostRevision | None:
-        """Return the end of a lost backup that the recorder has missed. Raises `EtcdError` or `StoreError`."""
+    async def _find_missed_loss(self, reader: HistoryReader, cutter: Cutter) -> LostRevision | None:
+        """Return the end of the lost writes that others have stored. Raises `EtcdError` or `StoreError`."""
         if self._now_ms() - cutter.confirmed_ms <= MAX_DELAY_MS:
             return None  # That is enough for an election, but not for a backup and a rollback.
         since_ms = self._recorded_until_ms(cutter) or self._started_ms
         catalog = await read_recent_backups(self._store, from_milliseconds(since_ms))
         site = site_ids(self._task.history)
-        return await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
+        lost_base = await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
+        recordings, now = await self._read_other_recordings(reader, cutter), from_milliseconds(self._now_ms())
+        losses = await find_losses_of_other_recorders(reader, recordings, cutter.timeline, now)
+        ahead = (lost for lost in (lost_base, *losses) if lost and lost.revision >= cutter.last_revision)
+        return max(ahead, key=lambda lost: lost.revision, default=None)
+
+    async def _read_other_recordings(self, reader: HistoryReader, cutter: Cutter) -> dict[str, Recording]:
+        """Return the other schedules' recordings that can be of this etcd. Raises `EtcdError` or `StoreError`."""
+        if self._recording_with_pending().of_timeline(cutter.timeline):
+            recordings = await read_marked_recordings(reader, self._store)
+        else:  # The schedule may have been renamed after a rollback to before the first mark.
+            recordings = await read_recordings(self._store)
+        return {
+            schedule: recording
+            for schedule, recording in recordings.items()
+            if schedule != self._task.schedule and cluster_id_of(cutter.timeline) not in self._foreign_ids_in(recording)
+        }
 
     def _cutter_for(self, timeline: str, oldest_revision: int, revision: int, mark: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
@@ -451,23 +472,36 @@ class Recorder:
         self._recent_spans.clear()
         try:
             recording = await read_recording(self._store, self._task.schedule)
+            self._foreign_ids = await self._find_foreign_ids(recording)
         except StoreError as error:
             await self._pause_after(error)
             return
         self._recording = recording.with_spans(self._recent_spans)
         own_entries = (marker.entry for marker in recording.history if marker.cluster_key == self._cluster.key)
         self._lost_entries = set(latest_lost_revisions((*own_entries, *self._lost_entries)))
-        task = self._task
-        own_site, stored_sites = site_ids(task.history), recording_sites(recording, self._cluster.key)
-        self._foreign_ids = {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}
         # A marker for a foreign cluster ID would make it this site's own at the next listing.
-        entries = (entry for entry in task.history if self._foreign_ids.isdisjoint(sites([entry])))
+        entries = (entry for entry in self._task.history if self._foreign_ids.isdisjoint(sites([entry])))
         markers = set(map(self._marker_of, (*entries, *self._lost_entries)))
         self._unstored_history = sorted(markers.difference(recording.history))
         if self._unstored_history:
             self._has_pending.set()
         elif not self._pending:
             self._store_problem = ""
+
+    async def _find_foreign_ids(self, own: Recording) -> set[str]:
+        """Return the cluster IDs that another site records. Raises `StoreError`.
+
+        A replay uses the segments of all schedules, so a cluster ID that is new to this folder is looked up in each.
+        """
+        foreign_ids = self._foreign_ids_in(own)
+        if new_ids := sites(self._task.history).keys() - recording_sites(own, self._cluster.key).keys():
+            others = Recording.join((await read_recordings(self._store)).values())
+            foreign_ids |= new_ids & self._foreign_ids_in(others)
+        return foreign_ids
+
+    def _foreign_ids_in(self, recording: Recording) -> set[str]:
+        own_site, stored_sites = site_ids(self._task.history), recording_sites(recording, self._cluster.key)
+        return {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}
 
     async def _pause_after(self, error: Exception) -> None:
         print(error, flush=True)

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.core.continuous.segments import Recording, Span
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from model.scenarios.builders_schedule import (
     CLUSTER,
@@ -627,6 +628,115 @@ def test_base_of_a_recording_that_began_on_an_idle_cluster_stays_in_a_former_sto
     world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}})
     run_schedule(world, 2)
     assert base in world.bucket.backups
+
+
+def rename_schedule(world: Simulation) -> tuple[str, str]:
+    schedule = world.store.get(*SCHEDULE)
+    assert schedule is not None
+    world.user.delete(*SCHEDULE)
+    world.run(5)
+    world.user.create("EtcdBackupSchedule", "a-renamed", schedule["spec"])
+    return "EtcdBackupSchedule", "a-renamed"
+
+
+def renamed_spans(world: Simulation) -> tuple[Span, ...]:
+    names = (name.partition("/") for name in world.bucket._objects)
+    return Recording().with_files(file for folder, _, file in names if folder == "a-renamed.segments").spans
+
+
+@pytest.mark.parametrize("is_noticed", [False, True])
+@pytest.mark.parametrize("is_copy_older", [False, True])
+def test_renamed_schedule_does_not_record_the_revisions_that_etcd_has_lost(
+    world: Simulation, is_noticed: bool, is_copy_older: bool
+) -> None:
+    start(world)
+    roll_back_to_before_recording = world.faults.snapshot_volumes("a")
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.settle()
+    base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
+    world.user.fill("a", 30)
+    world.run(10, seconds=3)
+    keys = world.keys("a")
+    world.recorders.hang = not is_noticed
+    (roll_back_to_before_recording if is_copy_older else roll_back)()
+    world.run_until(lambda: world.write("a"))
+    world.run(5, seconds=3)
+    renamed = rename_schedule(world)
+    world.recorders.hang = False
+    for _ in range(4):
+        world.run(10, seconds=3)
+        world.user.fill("a", 15)
+    world.run(10, seconds=3)
+    assert renamed_spans(world)[0].first_revision > base.revision + 31
+    source = {"scheduleRef": {"name": renamed[1]}, "name": base.name, "revision": base.revision + 30}
+    assert (restore(world, source), world.keys("a")) == ("Completed", keys)
+
+
+def test_resumed_schedule_does_not_record_the_revisions_that_another_schedule_has_lost(world: Simulation) -> None:
+    start(world, **RECORDING)
+    schedule = world.store.get(*SCHEDULE)
+    assert schedule is not None
+    other = "EtcdBackupSchedule", "a-renamed"
+    world.user.create(*other, schedule["spec"])
+    world.run(15, seconds=3)
+    world.user.edit(*other, suspend=True)
+    world.run(5, seconds=3)
+    base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
+    world.user.fill("a", 30)
+    world.run(10, seconds=3)
+    keys = world.keys("a")
+    world.user.delete(*SCHEDULE)
+    world.run(5)
+    roll_back()
+    world.run_until(lambda: world.write("a"))
+    world.user.fill("a", 40)
+    world.user.edit(*other, suspend=False)
+    world.run(20, seconds=3)
+    source = {"scheduleRef": {"name": other[1]}, "name": base.name, "revision": base.revision + 30}
+    assert (restore(world, source), world.keys("a")) == ("Completed", keys)
+    assert not any(span.first_revision <= base.revision + 30 <= span.last_revision for span in renamed_spans(world))
+
+
+def test_renamed_schedule_records_without_a_rollback(world: Simulation) -> None:
+    start(world, **RECORDING)
+    renamed = rename_schedule(world)
+    world.run(15, seconds=3)
+    assert world.is_ready(*renamed)
+
+
+def test_copy_with_a_renamed_schedule_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
+    start(world, **RECORDING)
+    world.faults.move_volumes()
+    renamed = rename_schedule(world)
+    world.run(40, seconds=5)
+    assert not renamed_spans(world)
+    assert "another Kubernetes cluster" in world.status(*renamed)["message"]
+    assert not any(name.startswith("a-renamed.segments/") and "_site." in name for name in world.bucket._objects)
+
+
+def test_base_follows_at_once_if_the_last_one_preceded_the_recording(world: Simulation) -> None:
+    start(world)
+    world.recorders.hang = True
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.user.restore("a-back", FROM_SCHEDULE)
+    before = last_backup(world).cluster_id
+    world.run_until(lambda: last_backup(world).cluster_id != before)
+    world.recorders.hang = False
+    world.run(10, seconds=3)
+    assert world.is_ready(*SCHEDULE), message(world)
+
+
+def test_extra_bases_slow_down_if_no_backup_finds_the_segments(
+    world: Simulation, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def find_nothing(*_: object, **__: object) -> dict[str, Recording]:
+        return {}
+
+    monkeypatch.setattr("etcd_operator.agent.backup.marks.read_marked_recordings", find_nothing)
+    start(world, keep_last=50)
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.run(60, seconds=20)
+    assert len(world.bucket.backups) < 10
 
 
 def test_window_stays_open_until_the_segments_reach_a_new_base(world: Simulation) -> None:

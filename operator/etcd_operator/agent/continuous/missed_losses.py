@@ -1,22 +1,24 @@
-"""Checks the backups that were taken while the recorder was not connected.
+"""Checks what backups and other schedules' recorders have stored while the recorder was not connected.
 
-The recorder's own mark says nothing about their writes. If etcd has lost them, the next segments must not adjoin such a
-base, because a replay would join two histories.
+The recorder's own mark says nothing about those writes. If etcd has lost them, the next segments must not adjoin them,
+because a replay would join two histories.
 """
 
-from collections.abc import Set
+from collections.abc import Mapping, Set
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from etcd_operator.agent.backup.marks import find_lost_recordings
 from etcd_operator.agent.store.catalog import read_backups
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.clients.etcd.history import HistoryReader
-from etcd_operator.core.backup.restore_history import LostRevision, site_ids
+from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import find_last_before_losses
+from etcd_operator.core.continuous.segments import Recording, cluster_id_of, namespace_of
 from etcd_operator.core.etcd.marks import mark_lease_ids
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
@@ -64,3 +66,17 @@ async def find_lost_base(
             time = parse_timestamp(base.started_at)
             return LostRevision(cluster_id=base.cluster_id, revision=base.revision, time=time)
     return None
+
+
+async def find_losses_of_other_recorders(
+    reader: HistoryReader, recordings: Mapping[str, Recording], timeline: str, now: datetime
+) -> list[LostRevision]:
+    """Return the timeline's losses that these recorders have noticed, and those that their marks show.
+
+    Raises:
+        EtcdError: etcd did not respond.
+    """
+    markers = (marker for recording in recordings.values() for marker in recording.history)
+    entries = (marker.entry for marker in markers if marker.namespace == namespace_of(timeline))
+    noticed = [lost for lost in lost_revisions(entries) if lost.cluster_id == cluster_id_of(timeline)]
+    return noticed + await find_lost_recordings(reader, recordings, timeline, now)
