@@ -80,6 +80,7 @@ class Timeline:
         self._store = store
         self._identities, _ = mounted_identities(os.environ)
         self._damaged: list[StoredSegment] = []
+        self._retryable_errors: dict[StoredSegment, AgentError] = {}
         #: The order does not depend on the listing, so that all members choose the same ones.
         self.segments = sorted(segments, key=lambda stored: (stored.segment.name, stored.schedule))
 
@@ -133,6 +134,8 @@ class Timeline:
         except DamagedError as error:
             return self.note_damage(stored, error)
         except AgentError as error:  # Another schedule may have the same revisions.
+            if error.retryable:
+                self._retryable_errors[stored] = error
             return Unusable(str(error), error)
 
     async def download_each(self, segments: Sequence[StoredSegment]) -> AsyncGenerator[bytes | Unusable, None]:
@@ -156,6 +159,9 @@ class Timeline:
 
     async def give_up(self, problem: Unusable | None, nearest_revision: int) -> AgentError:
         """Return the error. Try to mark a damaged segment in the way, so that its schedule takes a new base."""
+        for stored, error in self._retryable_errors.items():
+            if stored.span.first_revision <= nearest_revision + 1 <= stored.span.last_revision:
+                return error  # That segment may suffice, whatever is wrong with those that overlap it.
         if problem and problem.error:
             return problem.error
         intact = (stored.span for stored in self.segments if stored not in self._damaged)

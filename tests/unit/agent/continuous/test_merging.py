@@ -462,6 +462,18 @@ async def test_point_is_located_in_the_segment_that_needs_no_key(replay: Replay)
     assert await locate(replay.store, replay.base, time=time, revision=None) == (13, time)
 
 
+@pytest.mark.parametrize("schedule", ["a", "z"])
+async def test_error_of_the_store_is_not_hidden_by_a_segment_that_needs_a_key(replay: Replay, schedule: str) -> None:
+    file = (await replay.record())[1]
+    for first, last in ((11, 14), (12, 17)):
+        await replay.history.save_segment(replay.store, first, last, schedule=schedule, recipients=(RECIPIENT,))
+    replay.store = ArchivingStore(replay.folder / "store")
+    replay.store.archived = f"{file.parent.name}/{file.name}"
+    with pytest.raises(StoreError):
+        await locate(replay.store, replay.base, time=None, revision=13)
+    await replay.refusal(21, ErrorCode.STORE_ERROR)
+
+
 # --- A member's volume
 
 
