@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from etcd_operator.agent.store.catalog import select_schedules_of
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_recording, recording_schedules
@@ -45,9 +46,12 @@ async def compare_recordings(
     """Add whether the store has recorded writes, and whether etcd has lost them. After an error, add nothing."""
     if backup.marks is None:
         return backup
+    schedule = parse_schedule_name(backup.name)
     try:
         async with asyncio.timeout(COMPARISON_TIMEOUT_SECONDS), connect() as reader:
-            recordings = await read_marked_recordings(reader, store, including=parse_schedule_name(backup.name))
+            recordings = await read_other_recordings(reader, store, backup.cluster_key, schedule)
+            if schedule:
+                recordings[schedule] = await read_recording(store, schedule)
             default_time = parse_timestamp(backup.started_at) - timedelta(seconds=1)
             losses = await find_lost_recordings(reader, recordings, timeline_of_backup(backup), default_time)
     except (EtcdError, StoreError, TimeoutError) as error:
@@ -60,17 +64,23 @@ async def compare_recordings(
     return replace(backup, lost_revision=lost.entry, history=(*backup.history, lost.entry)) if lost else backup
 
 
-async def read_marked_recordings(
-    reader: HistoryReader, store: BackupStore, *, including: str = ""
+async def read_other_recordings(
+    reader: HistoryReader, store: BackupStore, cluster: str, own_schedule: str
 ) -> dict[str, Recording]:
-    """Return the recordings of the schedules whose recorders have a mark in etcd, and that of `including`.
+    """Return the recordings of the other schedules of the EtcdCluster "NAMESPACE/NAME".
 
-    Any other folder is most likely another cluster's, and can take long to list. Raises `EtcdError` or `StoreError`.
+    A schedule counts if it has backups of the cluster, or if its recorder has a mark in etcd. Any other folder is most
+    likely another cluster's, and can take long to list.
+
+    Raises:
+        EtcdError, StoreError: etcd or the store did not respond.
     """
+    others = set(await recording_schedules(store)) - {own_schedule}
+    with_backups = await select_schedules_of(store, cluster, others)
     return {
         schedule: await read_recording(store, schedule)
-        for schedule in await recording_schedules(store)
-        if schedule == including or await reader.read_mark(mark_lease_ids("recorder", schedule))
+        for schedule in sorted(others)
+        if schedule in with_backups or await reader.read_mark(mark_lease_ids("recorder", schedule))
     }
 
 

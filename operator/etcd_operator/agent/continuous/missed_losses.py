@@ -10,8 +10,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from etcd_operator.agent.backup.marks import find_lost_recordings
-from etcd_operator.agent.store.catalog import read_backups
-from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.catalog import try_read_backups
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions, site_ids
@@ -29,13 +28,7 @@ _TIME_MARGIN: Final = timedelta(hours=1)
 async def read_recent_backups(store: BackupStore, since: datetime) -> Catalog:
     """Return at least the backups that were completed after that time. Raises `StoreError`."""
     files = {name: time for name, time in (await store.list()).items() if time >= since - _TIME_MARGIN}
-    try:
-        return await read_backups(store, files, {})
-    except StoreError:
-        raise
-    except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
-        print(f"Cannot read the backups: {error!r}", flush=True)
-        return Catalog()
+    return await try_read_backups(store, files)
 
 
 async def find_lost_base(

@@ -18,7 +18,7 @@ from typing import Final
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.backup.marks import read_marked_recordings
+from etcd_operator.agent.backup.marks import read_other_recordings
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
@@ -29,9 +29,10 @@ from etcd_operator.agent.continuous.missed_losses import (
     read_recent_backups,
 )
 from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.catalog import select_schedules_of
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
-from etcd_operator.agent.store.segments import read_recording, read_recordings, stored_name
+from etcd_operator.agent.store.segments import read_recording, recording_schedules, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import Change, HistoryReader
@@ -226,27 +227,21 @@ class Recorder:
     async def _find_missed_loss(self, reader: HistoryReader, cutter: Cutter) -> LostRevision | None:
         """Return the end of the lost writes that others have stored. Raises `EtcdError` or `StoreError`."""
         if self._now_ms() - cutter.confirmed_ms <= MAX_DELAY_MS:
-            return None  # That is enough for an election, but not for a backup and a rollback.
+            return None  # Such a short interruption allows for an election, but not for a backup and a rollback.
         since_ms = self._recorded_until_ms(cutter) or self._started_ms
         catalog = await read_recent_backups(self._store, from_milliseconds(since_ms))
         site = site_ids(self._task.history)
         lost_base = await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
-        recordings, now = await self._read_other_recordings(reader, cutter), from_milliseconds(self._now_ms())
+        recordings = await self._read_local_recordings(reader, cluster_id_of(cutter.timeline))
+        now = from_milliseconds(self._now_ms())
         losses = await find_losses_of_other_recorders(reader, recordings, cutter.timeline, now)
         ahead = (lost for lost in (lost_base, *losses) if lost and lost.revision >= cutter.last_revision)
         return max(ahead, key=lambda lost: lost.revision, default=None)
 
-    async def _read_other_recordings(self, reader: HistoryReader, cutter: Cutter) -> dict[str, Recording]:
-        """Return the other schedules' recordings that can be of this etcd. Raises `EtcdError` or `StoreError`."""
-        if self._recording_with_pending().of_timeline(cutter.timeline):
-            recordings = await read_marked_recordings(reader, self._store)
-        else:  # The schedule may have been renamed after a rollback to before the first mark.
-            recordings = await read_recordings(self._store)
-        return {
-            schedule: recording
-            for schedule, recording in recordings.items()
-            if schedule != self._task.schedule and cluster_id_of(cutter.timeline) not in self._foreign_ids_in(recording)
-        }
+    async def _read_local_recordings(self, reader: HistoryReader, cluster_id: str) -> dict[str, Recording]:
+        """Return the other schedules' recordings, except another site's. Raises `EtcdError` or `StoreError`."""
+        recordings = await read_other_recordings(reader, self._store, self._cluster.key, self._task.schedule)
+        return {name: item for name, item in recordings.items() if cluster_id not in self._foreign_ids_in(item)}
 
     def _cutter_for(self, timeline: str, oldest_revision: int, revision: int, mark: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
@@ -491,12 +486,13 @@ class Recorder:
     async def _find_foreign_ids(self, own: Recording) -> set[str]:
         """Return the cluster IDs that another site records. Raises `StoreError`.
 
-        A replay uses the segments of all schedules, so a cluster ID that is new to this folder is looked up in each.
+        A replay uses the segments of all schedules, so a cluster ID that is new to this folder is looked up in theirs.
         """
         foreign_ids = self._foreign_ids_in(own)
         if new_ids := sites(self._task.history).keys() - recording_sites(own, self._cluster.key).keys():
-            others = Recording.join((await read_recordings(self._store)).values())
-            foreign_ids |= new_ids & self._foreign_ids_in(others)
+            others = set(await recording_schedules(self._store)) - {self._task.schedule}
+            for schedule in await select_schedules_of(self._store, self._cluster.key, others):
+                foreign_ids |= new_ids & self._foreign_ids_in(await read_recording(self._store, schedule))
         return foreign_ids
 
     def _foreign_ids_in(self, recording: Recording) -> set[str]:

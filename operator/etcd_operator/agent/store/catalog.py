@@ -2,18 +2,19 @@
 
 import asyncio
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.store.errors import is_refusal
+from etcd_operator.agent.store.errors import StoreError, is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.agent.store.segments import read_recordings
 from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import DATA_NAME
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -48,6 +49,28 @@ async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache:
         announcements=tuple(announcements),
         has_unreadable_files=None in backups,
     )
+
+
+async def try_read_backups(store: BackupStore, files: Mapping[str, datetime]) -> Catalog:
+    """Like `read_backups`, but return an empty catalog after any error except a `StoreError`."""
+    try:
+        return await read_backups(store, files, {})
+    except StoreError:
+        raise
+    except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
+        print(f"Cannot read the backups: {error!r}", flush=True)
+        return Catalog()
+
+
+async def select_schedules_of(store: BackupStore, cluster: str, schedules: Set[str]) -> set[str]:
+    """Return those schedules whose last backup is of the EtcdCluster "NAMESPACE/NAME". Raises `StoreError`."""
+    if not schedules:
+        return set()
+    files = await store.list()
+    manifests = filter(None, map(_MANIFEST_NAME.fullmatch, sorted(files, key=files.__getitem__)))
+    last = {parse_schedule_name(match[1]): match[0] for match in manifests}
+    catalog = await try_read_backups(store, {last[name]: files[last[name]] for name in last.keys() & schedules})
+    return catalog.schedules_of(cluster)
 
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:

@@ -1,7 +1,7 @@
 """Volumes that were copied or rolled back keep their etcd cluster ID, although their data has another history."""
 
 import re
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Any
 
 import pytest
@@ -672,22 +672,30 @@ def test_renamed_schedule_does_not_record_the_revisions_that_etcd_has_lost(
     assert (restore(world, source), world.keys("a")) == ("Completed", keys)
 
 
-def test_resumed_schedule_does_not_record_the_revisions_that_another_schedule_has_lost(world: Simulation) -> None:
-    start(world, **RECORDING)
+@pytest.mark.parametrize("is_deleted", [False, True])
+@pytest.mark.parametrize("is_copy_older", [False, True])
+def test_resumed_schedule_does_not_record_the_revisions_that_another_schedule_has_lost(
+    world: Simulation, is_deleted: bool, is_copy_older: bool
+) -> None:
+    start(world)
     schedule = world.store.get(*SCHEDULE)
     assert schedule is not None
     other = "EtcdBackupSchedule", "a-renamed"
-    world.user.create(*other, schedule["spec"])
+    world.user.create(*other, schedule["spec"] | RECORDING)
     world.run(15, seconds=3)
     world.user.edit(*other, suspend=True)
     world.run(5, seconds=3)
+    roll_back_to_before_recording = world.faults.snapshot_volumes("a")
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.settle()
     base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
     world.user.fill("a", 30)
     world.run(10, seconds=3)
     keys = world.keys("a")
-    world.user.delete(*SCHEDULE)
-    world.run(5)
-    roll_back()
+    if is_deleted:
+        world.user.delete(*SCHEDULE)
+        world.run(5)
+    (roll_back_to_before_recording if is_copy_older else roll_back)()
     world.run_until(lambda: world.write("a"))
     world.user.fill("a", 40)
     world.user.edit(*other, suspend=False)
@@ -695,6 +703,43 @@ def test_resumed_schedule_does_not_record_the_revisions_that_another_schedule_ha
     source = {"scheduleRef": {"name": other[1]}, "name": base.name, "revision": base.revision + 30}
     assert (restore(world, source), world.keys("a")) == ("Completed", keys)
     assert not any(span.first_revision <= base.revision + 30 <= span.last_revision for span in renamed_spans(world))
+
+
+def test_renamed_schedule_notices_a_rollback_to_before_the_first_mark_although_etcd_has_caught_up(
+    world: Simulation,
+) -> None:
+    start(world)
+    roll_back = world.faults.snapshot_volumes("a")
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.settle()
+    world.user.fill("a", 30)
+    world.run(10, seconds=3)
+    world.recorders.hang = True
+    roll_back()
+    world.run_until(lambda: world.write("a"))
+    world.user.fill("a", 50)
+    renamed = rename_schedule(world)
+    world.recorders.hang = False
+    world.run(30, seconds=3)
+    assert reason(world, *renamed) == "RetentionPaused"
+
+
+def test_recorder_does_not_list_the_segments_of_other_clusters(
+    world: Simulation, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    start(world)
+    world.bucket._objects["stranger.segments/file"] = b""
+    scan = world.bucket.scan
+
+    def scan_unless_denied(folder: str) -> AsyncGenerator[Sequence[str], None]:
+        if folder == "stranger.segments":
+            raise StoreError("Access denied.")
+        return scan(folder)
+
+    monkeypatch.setattr(world.bucket, "scan", scan_unless_denied)
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.run(20, seconds=3)
+    assert world.is_ready(*SCHEDULE), message(world)
 
 
 def test_renamed_schedule_records_without_a_rollback(world: Simulation) -> None:
@@ -729,10 +774,10 @@ def test_base_follows_at_once_if_the_last_one_preceded_the_recording(world: Simu
 def test_extra_bases_slow_down_if_no_backup_finds_the_segments(
     world: Simulation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def find_nothing(*_: object, **__: object) -> dict[str, Recording]:
-        return {}
+    async def find_nothing(*_: object, **__: object) -> Recording:
+        return Recording()
 
-    monkeypatch.setattr("etcd_operator.agent.backup.marks.read_marked_recordings", find_nothing)
+    monkeypatch.setattr("etcd_operator.agent.backup.marks.read_recording", find_nothing)
     start(world, keep_last=50)
     world.user.edit(*SCHEDULE, **RECORDING)
     world.run(60, seconds=20)

@@ -205,7 +205,7 @@ def next_base_time(observed: Observation) -> datetime | None:
     if not last.is_extra or last.cluster_id != observed.cluster.cluster_id:
         return None
     if last.has_recording is False and _has_recording_begun_since(observed, last.created_at):
-        return None
+        return None  # It was only too early to be a base.
     return last.created_at + _extra_base_interval(observed)
 
 
@@ -216,7 +216,7 @@ def _has_recording_begun_since(observed: Observation, time: datetime) -> bool:
 
 
 def _extra_base_interval(observed: Observation) -> timedelta:
-    """Slow down if the recorder keeps losing its place, because each gap needs a base of its own."""
+    """Slow down if the recorder keeps losing its place, or if the backups keep finding none of its segments."""
     attempts = (*observed.base_backups, *(item for item in observed.good_backups if item.has_recording is False))
     recent = (backup for backup in attempts if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
     count = sum(backup.is_extra and backup.cluster_id == observed.cluster.cluster_id for backup in recent)
