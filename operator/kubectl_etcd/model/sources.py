@@ -191,6 +191,11 @@ def choose_point_decryption(place: Place, point: Point | None, identity_secret: 
         is_encrypted = bool(point.base.recipients) or (is_encrypted and point.needs_replay)
     if not is_encrypted and not identity_secret:
         return None
+    if point and place.schedule and place.encryption is None and not identity_secret:
+        raise CommandError(
+            f"The restore would start from backup {point.base.name}, which is encrypted. Pass --identity-secret with"
+            " the name of a Secret that has the age private key, or name another backup with --from."
+        )
     return {"identityRef": identity_reference(place.encryption, identity_secret)}
 
 

@@ -185,6 +185,13 @@ def test_key_is_required_only_for_encrypted_data() -> None:
             choose_point_decryption(source, point, None)
 
 
+def test_encrypted_base_of_another_schedule_can_be_avoided() -> None:
+    point = latest_point()
+    base = replace(point.base, name="other-20291231-1300", recipients=(RECIPIENT,))
+    with pytest.raises(CommandError, match="another backup with --from"):
+        choose_point_decryption(PLACE, replace(point, base=base), None)
+
+
 @pytest.mark.parametrize(
     ("other", "flags"),
     [

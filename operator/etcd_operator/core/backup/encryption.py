@@ -83,7 +83,8 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
         return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message)
     if recipients and set(recipients).isdisjoint(secret.recipients):
         message = (
-            f"No private key in Secret {secret.name} can decrypt backup {backup}. Add the matching key to the Secret."
+            f"No private key in Secret {secret.name} can decrypt backup {backup}. Add the matching key to the Secret,"
+            " or restore from another backup."
             f" The backup is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
         )
         return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message)
