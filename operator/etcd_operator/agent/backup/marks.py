@@ -13,7 +13,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_recording, recording_schedules
 from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
+from etcd_operator.core.backup.restore_history import LostRevision, latest_lost_revisions, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import timeline_of_backup
 from etcd_operator.core.continuous.segments import Recording, cluster_id_of
@@ -58,10 +58,10 @@ async def compare_recordings(
         print(f"Cannot compare etcd with the recorded writes: {error!r}", flush=True)
         return backup
     known = lost_revisions(backup.history)
-    lost = next((lost for lost in losses if not any(map(lost.is_same_revision, known))), None)
+    entries = latest_lost_revisions(lost.entry for lost in losses if not any(map(lost.is_same_revision, known)))
     has_recording = any(recording.spans for recording in recordings.values())
     backup = replace(backup, marks=replace(backup.marks, has_recording=has_recording))
-    return replace(backup, lost_revision=lost.entry, history=(*backup.history, lost.entry)) if lost else backup
+    return replace(backup, lost_revision=entries[-1], history=(*backup.history, *entries)) if entries else backup
 
 
 async def read_other_recordings(

@@ -232,16 +232,11 @@ class Recorder:
         catalog = await read_recent_backups(self._store, from_milliseconds(since_ms))
         site = site_ids(self._task.history)
         lost_base = await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
-        recordings = await self._read_local_recordings(reader, cluster_id_of(cutter.timeline))
+        recordings = await read_other_recordings(reader, self._store, self._cluster.key, self._task.schedule)
         now = from_milliseconds(self._now_ms())
         losses = await find_losses_of_other_recorders(reader, recordings, cutter.timeline, now)
         ahead = (lost for lost in (lost_base, *losses) if lost and lost.revision >= cutter.last_revision)
         return max(ahead, key=lambda lost: lost.revision, default=None)
-
-    async def _read_local_recordings(self, reader: HistoryReader, cluster_id: str) -> dict[str, Recording]:
-        """Return the other schedules' recordings, except another site's. Raises `EtcdError` or `StoreError`."""
-        recordings = await read_other_recordings(reader, self._store, self._cluster.key, self._task.schedule)
-        return {name: item for name, item in recordings.items() if cluster_id not in self._foreign_ids_in(item)}
 
     def _cutter_for(self, timeline: str, oldest_revision: int, revision: int, mark: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
@@ -488,15 +483,13 @@ class Recorder:
 
         A replay uses the segments of all schedules, so a cluster ID that is new to this folder is looked up in theirs.
         """
-        foreign_ids = self._foreign_ids_in(own)
-        if new_ids := sites(self._task.history).keys() - recording_sites(own, self._cluster.key).keys():
+        stored_sites = recording_sites(own, self._cluster.key)
+        if not sites(self._task.history).keys() <= stored_sites.keys():
             others = set(await recording_schedules(self._store)) - {self._task.schedule}
-            for schedule in await select_schedules_of(self._store, self._cluster.key, others):
-                foreign_ids |= new_ids & self._foreign_ids_in(await read_recording(self._store, schedule))
-        return foreign_ids
-
-    def _foreign_ids_in(self, recording: Recording) -> set[str]:
-        own_site, stored_sites = site_ids(self._task.history), recording_sites(recording, self._cluster.key)
+            related = await select_schedules_of(self._store, self._cluster.key, others)
+            recording = Recording.join([await read_recording(self._store, schedule) for schedule in related])
+            stored_sites = recording_sites(recording, self._cluster.key) | stored_sites
+        own_site = site_ids(self._task.history)
         return {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}
 
     async def _pause_after(self, error: Exception) -> None:

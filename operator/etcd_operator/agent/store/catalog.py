@@ -63,14 +63,13 @@ async def try_read_backups(store: BackupStore, files: Mapping[str, datetime]) ->
 
 
 async def select_schedules_of(store: BackupStore, cluster: str, schedules: Set[str]) -> set[str]:
-    """Return those schedules whose last backup is of the EtcdCluster "NAMESPACE/NAME". Raises `StoreError`."""
+    """Return those schedules that have a backup of the EtcdCluster "NAMESPACE/NAME". Raises `StoreError`."""
     if not schedules:
         return set()
-    files = await store.list()
-    manifests = filter(None, map(_MANIFEST_NAME.fullmatch, sorted(files, key=files.__getitem__)))
-    last = {parse_schedule_name(match[1]): match[0] for match in manifests}
-    catalog = await try_read_backups(store, {last[name]: files[last[name]] for name in last.keys() & schedules})
-    return catalog.schedules_of(cluster)
+    listed = await store.list()
+    manifests = filter(None, map(_MANIFEST_NAME.fullmatch, listed))
+    files = {match[0]: listed[match[0]] for match in manifests if parse_schedule_name(match[1]) in schedules}
+    return (await try_read_backups(store, files)).schedules_of(cluster)
 
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:

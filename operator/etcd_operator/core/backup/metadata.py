@@ -44,7 +44,7 @@ class BackupManifest:
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
         key_ages: Measured just after the snapshot. None if they are unknown.
         marks: None for a safety snapshot, without a quorum, and after an error of etcd.
-        lost_revision: The entry for lost recorded writes that this backup has added to `history`, or "".
+        lost_revision: The last entry for lost recorded writes that this backup has added to `history`, or "".
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.

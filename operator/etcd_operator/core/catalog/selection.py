@@ -763,8 +763,8 @@ def _find_held(
 def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest, losses: Sequence[LostRevision]) -> set[int]:
     """Return up to which revision to replay the backup to get what these losses took. In doubt, there are two."""
     reach = catalog.reach(backup)
-    if recorded := [lost.revision for lost in losses if lost in catalog.recorded_losses]:
-        return {min(max(backup.revision, *recorded), reach)}
+    if any(lost in catalog.recorded_losses for lost in losses):
+        return {min(max(backup.revision, *(lost.revision for lost in losses)), reach)}
     # The recorder has missed the rollback. If it had the lost revision, it cannot have continued with other writes.
     spans = catalog.recording.of_timeline(timeline_of_backup(backup))
     if any(span.since_ms <= to_milliseconds(lost.time) <= span.until_ms for lost in losses for span in spans):

@@ -630,13 +630,13 @@ def test_base_of_a_recording_that_began_on_an_idle_cluster_stays_in_a_former_sto
     assert base in world.bucket.backups
 
 
-def rename_schedule(world: Simulation) -> tuple[str, str]:
-    schedule = world.store.get(*SCHEDULE)
+def rename_schedule(world: Simulation, old: tuple[str, str] = SCHEDULE, name: str = "a-renamed") -> tuple[str, str]:
+    schedule = world.store.get(*old)
     assert schedule is not None
-    world.user.delete(*SCHEDULE)
+    world.user.delete(*old)
     world.run(5)
-    world.user.create("EtcdBackupSchedule", "a-renamed", schedule["spec"])
-    return "EtcdBackupSchedule", "a-renamed"
+    world.user.create("EtcdBackupSchedule", name, schedule["spec"])
+    return "EtcdBackupSchedule", name
 
 
 def renamed_spans(world: Simulation) -> tuple[Span, ...]:
@@ -724,6 +724,54 @@ def test_renamed_schedule_notices_a_rollback_to_before_the_first_mark_although_e
     assert reason(world, *renamed) == "RetentionPaused"
 
 
+def offered_revisions(world: Simulation, schedule: tuple[str, str]) -> list[int]:
+    return [int(revision) for revision in re.findall(r"--at (\d+)`", world.status(*schedule).get("message", ""))]
+
+
+def test_lost_writes_of_each_former_schedule_are_offered(world: Simulation) -> None:
+    start(world, **RECORDING)
+    roll_back = world.faults.snapshot_volumes("a")
+    world.user.fill("a", 10)
+    world.run(10, seconds=3)
+    second = rename_schedule(world)
+    world.user.fill("a", 3)  # Neither schedule records these writes.
+    world.run(15, seconds=3)
+    world.user.fill("a", 10)
+    world.run(10, seconds=3)
+    lost_revision = renamed_spans(world)[-1].last_revision
+    schedule = world.store.get(*second)
+    assert schedule is not None
+    world.user.delete(*second)
+    world.run(5)
+    roll_back_unobserved(world, roll_back)
+    world.recorders.hang = False
+    third = "EtcdBackupSchedule", "a-third"
+    world.user.create(*third, schedule["spec"])
+    world.run_until(lambda: bool(offered_revisions(world, third)))
+    assert lost_revision in offered_revisions(world, third)
+
+
+def test_offer_includes_the_lost_writes_that_only_a_suspended_schedule_has(world: Simulation) -> None:
+    start(world, **RECORDING)
+    schedule = world.store.get(*SCHEDULE)
+    assert schedule is not None
+    other = "EtcdBackupSchedule", "a-renamed"
+    world.user.create(*other, schedule["spec"])
+    world.run(15, seconds=3)
+    roll_back = world.faults.snapshot_volumes("a")
+    for suspended in (SCHEDULE, other):
+        world.user.fill("a", 10)
+        world.run(10, seconds=3)
+        world.user.edit(*suspended, suspend=True)
+        world.run(5, seconds=3)
+    roll_back()
+    world.run_until(lambda: world.write("a"))
+    world.user.fill("a", 50)
+    world.user.edit(*SCHEDULE, suspend=False)
+    world.run(30, seconds=3)
+    assert offered_revisions(world, SCHEDULE) == [renamed_spans(world)[-1].last_revision]
+
+
 def test_recorder_does_not_list_the_segments_of_other_clusters(
     world: Simulation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -757,6 +805,19 @@ def test_copy_with_a_renamed_schedule_does_not_record_into_the_timeline_of_the_o
     assert not renamed_spans(world)
     assert "another Kubernetes cluster" in world.status(*renamed)["message"]
     assert not any(name.startswith("a-renamed.segments/") and "_site." in name for name in world.bucket._objects)
+
+
+def test_renamed_schedule_records_although_an_earlier_one_knew_the_site_by_other_ids(world: Simulation) -> None:
+    start(world, **RECORDING)
+    cluster_id = last_backup(world).cluster_id
+    second = rename_schedule(world)
+    world.run(15, seconds=3)
+    objects = world.bucket._objects
+    (marker,) = (name for name in objects if name.startswith("a-auto.segments/") and "_site." in name)
+    objects[f"a-auto.segments/ns_a_{cluster_id}.0123_site.history"] = objects.pop(marker)
+    third = rename_schedule(world, second, "a-third")
+    world.run(15, seconds=3)
+    assert world.is_ready(*third)
 
 
 def test_base_follows_at_once_if_the_last_one_preceded_the_recording(world: Simulation) -> None:
