@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.segments import Recording, Span
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from model.scenarios.builders_schedule import (
@@ -639,6 +640,17 @@ def rename_schedule(world: Simulation, old: tuple[str, str] = SCHEDULE, name: st
     return "EtcdBackupSchedule", name
 
 
+def record_later_writes(world: Simulation, *, is_copy_older: bool) -> tuple[BackupManifest, Callable[[], object]]:
+    """Record 30 writes. Return their base, and a rollback to that base or to before the recorder's first mark."""
+    roll_back_to_before_recording = world.faults.snapshot_volumes("a")
+    world.user.edit(*SCHEDULE, **RECORDING)
+    world.settle()
+    base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
+    world.user.fill("a", 30)
+    world.run(10, seconds=3)
+    return base, roll_back_to_before_recording if is_copy_older else roll_back
+
+
 def renamed_spans(world: Simulation) -> tuple[Span, ...]:
     names = (name.partition("/") for name in world.bucket._objects)
     return Recording().with_files(file for folder, _, file in names if folder == "a-renamed.segments").spans
@@ -650,15 +662,10 @@ def test_renamed_schedule_does_not_record_the_revisions_that_etcd_has_lost(
     world: Simulation, is_noticed: bool, is_copy_older: bool
 ) -> None:
     start(world)
-    roll_back_to_before_recording = world.faults.snapshot_volumes("a")
-    world.user.edit(*SCHEDULE, **RECORDING)
-    world.settle()
-    base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
-    world.user.fill("a", 30)
-    world.run(10, seconds=3)
+    base, roll_back = record_later_writes(world, is_copy_older=is_copy_older)
     keys = world.keys("a")
     world.recorders.hang = not is_noticed
-    (roll_back_to_before_recording if is_copy_older else roll_back)()
+    roll_back()
     world.run_until(lambda: world.write("a"))
     world.run(5, seconds=3)
     renamed = rename_schedule(world)
@@ -685,17 +692,12 @@ def test_resumed_schedule_does_not_record_the_revisions_that_another_schedule_ha
     world.run(15, seconds=3)
     world.user.edit(*other, suspend=True)
     world.run(5, seconds=3)
-    roll_back_to_before_recording = world.faults.snapshot_volumes("a")
-    world.user.edit(*SCHEDULE, **RECORDING)
-    world.settle()
-    base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
-    world.user.fill("a", 30)
-    world.run(10, seconds=3)
+    base, roll_back = record_later_writes(world, is_copy_older=is_copy_older)
     keys = world.keys("a")
     if is_deleted:
         world.user.delete(*SCHEDULE)
         world.run(5)
-    (roll_back_to_before_recording if is_copy_older else roll_back)()
+    roll_back()
     world.run_until(lambda: world.write("a"))
     world.user.fill("a", 40)
     world.user.edit(*other, suspend=False)
