@@ -101,7 +101,7 @@ def forked(parent: str, revision: int | None, child: str, minute: int, *, replac
 
 def started(child: str, parent_revision: int, revision: int) -> tuple[str, ...]:
     """Return the history entry with the origin of a fork."""
-    return (Origin(parent_revision=parent_revision, revision=revision, fingerprint=0).entry_for(child),)
+    return (Origin(parent_revision=parent_revision, revision=revision, checksum=0).entry_for(child),)
 
 
 def accepted(cluster_id: str, minute: int) -> tuple[str, ...]:

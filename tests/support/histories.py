@@ -20,6 +20,7 @@ from etcd_operator.core.continuous.segments import Span
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.snapshot.bbolt import Database
 from etcd_operator.core.snapshot.bbolt_writer import DatabaseWriter
+from etcd_operator.core.snapshot.merge import KeysChecksum, Write
 from support.stored_backups import save_backup
 
 BASE = "base"
@@ -59,6 +60,7 @@ class History:
 
     events: dict[int, list[Any]] = field(default_factory=dict)
     keys: dict[bytes, Any] = field(default_factory=dict)
+    key_counts: dict[int, int] = field(default_factory=dict)
     revision: int = 1
     #: The lists of the owner roles, in order. A revision is stored with the first one that is not older than it.
     owner_lists: list[OwnerRoles] = field(default_factory=list)
@@ -78,6 +80,7 @@ class History:
                 event.kv.create_revision = previous.create_revision if previous else self.revision
                 self.keys[key] = event.kv
             events.append(event)
+        self.key_counts[self.revision] = len(self.keys)
         return self.revision
 
     def write_randomly(self, source: random.Random, count: int) -> int:
@@ -105,7 +108,14 @@ class History:
     def fingerprint(self, revision: int) -> int:
         events = self.events.get(revision, ())
         puts = [event.kv.SerializeToString() for event in events if not event.type]
-        return fingerprint_of(puts, [event.kv.key for event in events if event.type])
+        key_count = max(((0, 0), *(item for item in self.key_counts.items() if item[0] <= revision)))[1]
+        return fingerprint_of(puts, [event.kv.key for event in events if event.type], key_count)
+
+    def keys_checksum(self) -> int:
+        checksum = KeysChecksum()
+        for key, pair in self.keys.items():
+            checksum.add(Write(key, pair.SerializeToString(), pair.version))
+        return checksum.compute()
 
     async def save_base(self, store: BackupStore, buckets: Buckets | None = None, **fields: Any) -> BackupManifest:
         """Store the present state as the backup `BASE`. `buckets` are added to its database."""

@@ -134,7 +134,7 @@ async def test_relay_serves_a_replay_across_a_fork(tmp_path: Path) -> None:
     base = await history.save_base(store)
     await history.save_segment(store, 3, history.write({b"in parent": b"2"}))
     fork = Fork(parent=base.cluster_id, revision=3, child="c2", time=datetime.now(UTC))
-    origin = Origin(parent_revision=3, revision=1000, fingerprint=history.fingerprint(3))
+    origin = Origin(parent_revision=3, revision=1000, checksum=history.keys_checksum())
     for entry in (fork.entry, origin.entry_for("c2")):
         await store.put(stored_name("auto", HistoryMarker(namespace="ns", cluster="a", entry=entry).name), b"")
     history.revision = 1000

@@ -6,6 +6,7 @@ import os
 import random
 import re
 import signal
+import time
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -517,14 +518,49 @@ async def test_recorder_does_not_continue_a_lost_backup_with_the_same_last_write
     assert await stored_lost_revisions(lab) == [base.revision]
 
 
+@pytest.mark.parametrize("is_old", [False, True])
+async def test_new_recording_does_not_continue_a_lost_backup(lab: Lab, is_old: bool) -> None:
+    await lab.save_volume()
+    for key in (b"abandoned", b"heartbeat", b"heartbeat"):
+        await lab.put(key)
+    base = await lab.back_up()
+    await lab.roll_back_volume()
+    for key in (b"new", b"heartbeat") if is_old else (b"new", b"heartbeat", b"heartbeat"):
+        await lab.put(key)
+
+    async def has_noticed() -> bool:
+        return bool(await stored_lost_revisions(lab))
+
+    async def pass_lost_revision() -> None:
+        await until(has_noticed)
+        for _ in range(2):
+            await lab.put(b"heartbeat")
+
+    writes = asyncio.create_task(pass_lost_revision())
+    async with lab.recording(clock=lambda: time.time() + is_old * 86400):
+        await writes
+        await lab.wait_until_stored()
+    recording = await read_recording(lab.store, SCHEDULE)
+    assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
+    assert await stored_lost_revisions(lab) == [base.revision]
+
+
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
 @pytest.mark.parametrize("lost", ["segments", "base"])
-async def test_replay_does_not_join_a_base_without_marks_to_another_history(lab: Lab, lost: str) -> None:
+@pytest.mark.parametrize("difference", ["put", "deletion"])
+async def test_replay_does_not_join_a_base_without_marks_to_another_history(
+    lab: Lab, lost: str, difference: str
+) -> None:
     async def fail(*_: object) -> None:
         return None
 
     async def write(first_key: bytes) -> int:
-        return [await lab.put(key) for key in (first_key, b"heartbeat", b"heartbeat")][-1]
+        if difference == "put":
+            await lab.put(first_key)
+        else:
+            end = b"common-3" if first_key == b"backed up" else b""
+            await lab.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=b"common-1", range_end=end))
+        return [await lab.put(b"heartbeat") for _ in range(2)][-1]
 
     async def record() -> int:
         async with lab.recording():
@@ -536,8 +572,9 @@ async def test_replay_does_not_join_a_base_without_marks_to_another_history(lab:
         return await lab.back_up()
 
     lab.monkeypatch.setattr("etcd_operator.agent.backup.save.advance_mark", fail)
+    await lab.put(b"common-1", b"common-2")
     async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"common"))
+        await lab.wait_until_stored(await lab.put(b"recorded in both"))
     await lab.save_volume()
     if lost == "segments":
         recorded = await record()

@@ -265,7 +265,7 @@ async def test_fork_from_other_writes_than_the_recorded_ones_is_refused(lab: Lab
         base = await lab.back_up()
         target = MergeTarget(revision=await lab.wait_until_stored(await lab.put(b"committed")))
     fork, origin = await restore_source(lab, base, target, "recovered")
-    async with lab.recording(history=(fork.entry, replace(origin, fingerprint=1).entry_for(fork.child))):
+    async with lab.recording(history=(fork.entry, replace(origin, checksum=1).entry_for(fork.child))):
         later = MergeTarget(revision=await lab.wait_until_stored(await lab.put(b"later")))
     with pytest.raises(AgentError, match=f"started with other writes.* revision {target.revision}"):
         await fetch(lab.store, base.name, lab.folder / "refused.db", target=later)

@@ -4,7 +4,8 @@ Like the real programs, the simulation takes its parameters from the pod's comma
 """
 
 import json
-from collections.abc import Callable
+import zlib
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import takewhile
@@ -44,6 +45,8 @@ class Backup:
     sha256: str = ""
     #: What the download has reported of the backup's restore history.
     inherited: str = ""
+    #: The newest mark of each owner, by the owner's first lease ID.
+    marks: tuple[tuple[int, int], ...] = ()
 
     @property
     def keys(self) -> frozenset[str]:
@@ -65,6 +68,11 @@ class Backups:
     sources: dict[int, Backup] = field(default_factory=dict)
     #: Runs the container that downloads a backup with a digest, and returns the result. It can raise `AgentError`.
     download: Callable[[Manifest], Backup] | None = None
+
+
+def checksum_of(entries: Iterable[str]) -> int:
+    """Stand in for the `KeysChecksum` of the data with these live puts."""
+    return zlib.crc32(repr(sorted(set(entries))).encode())
 
 
 def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups, clock: Callable[[], datetime]) -> None:
@@ -152,7 +160,8 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
     backups.sources[volume.directories[path].cluster_id] = backup
     _finish_pod(pod, "Succeeded", 0, agent_result(result), clock())
     fences = [hex_id(alarm.member_id) for alarm in backup.alarms if is_fence(alarm)]
-    result = {"fences": fences, "origin": [backup.revision, volume.directories[path].revision, 0]}
+    origin = [backup.revision, volume.directories[path].revision, checksum_of(backup.entries)]
+    result = {"fences": fences, "origin": origin}
     finished = {"terminated": {"exitCode": 0, "message": json.dumps(agent_result(result))}}
     pod["status"]["containerStatuses"] = [{"name": "finish", "state": finished}]
 

@@ -50,7 +50,7 @@ RELEASES = Path(__file__).parent
 SCHEDULE = "nightly"
 #: The one revision in each frozen segment.
 RECORD = Record(
-    change=Change(revision=1001, events=b"events", lease_ids=(7,), fingerprint=11, previous_fingerprint=10),
+    change=Change(revision=1001, events=b"events", lease_ids=(7,), fingerprint=2**40 + 11, previous_fingerprint=10),
     arrived_ms=1_800_000_001_000,
     lease_ttls={7: 60},
     owners=OwnerRoles(1002, frozenset({"externaletcd.io:owner:red:/registry/"})),

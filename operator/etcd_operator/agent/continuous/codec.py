@@ -27,7 +27,7 @@ else:
 _MAGIC: Final = b"etcd-segment-1\n"
 _READ_BUFFER_BYTES: Final = 64 * 1024
 #: The revision, its arrival in Unix milliseconds, its two fingerprints, and the lengths of the leases and the events.
-_RECORD_HEADER: Final = struct.Struct(">qqIIII")
+_RECORD_HEADER: Final = struct.Struct(">qqQQII")
 #: A lease's ID and its granted TTL in seconds.
 _LEASE: Final = struct.Struct(">qq")
 #: Follows the events: the revision at which the owner roles were listed, and their number.

@@ -12,7 +12,7 @@ from array import array
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from aetcd import rpc
 from google.protobuf.message import DecodeError
@@ -25,9 +25,10 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import origins
 from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
-from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, can_be_same_revision
+from etcd_operator.core.etcd.fingerprint import can_be_same_revision, fingerprint_of
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Overlap, Write
@@ -104,7 +105,9 @@ async def _merge(
         return None
     timeline = await Timeline.of_base(store, manifest, planner.read_mark)
     route = await timeline.route_to(target.revision, manifest)
-    first_pass = _FirstPass(planner, progress)
+    if route:
+        await asyncio.to_thread(planner.track_keys_checksum)
+    first_pass = _FirstPass(planner, manifest, progress)
     for branch in route:
         await first_pass.add_until_fork(timeline, branch)
         timeline, manifest = await Timeline.of_branch(store, branch), branch.adopt(manifest)
@@ -138,24 +141,25 @@ def _describe_base_point(manifest: BackupManifest) -> str:
 class _FirstPass:
     """Gives the planner the recorded revisions, and notes where they come from. Its methods raise `AgentError`."""
 
-    def __init__(self, planner: MergePlanner, progress: Progress) -> None:
+    def __init__(self, planner: MergePlanner, base: BackupManifest, progress: Progress) -> None:
         self.parts: list[_Part] = []
         self._planner = planner
+        self._base = base
         self._progress = progress
         self._base_revision = planner.revision
         #: Those of the revision at which the present timeline was entered, and of each one since.
-        self._fingerprints = array("I", [planner.base_fingerprint])
+        self._fingerprints = array("Q", [planner.base_fingerprint])
 
     async def add_until_fork(self, parent: Timeline, branch: Branch) -> None:
         """Add the revisions with which the branch started, and repeat its revision bump."""
         planner, origin = self._planner, branch.origin
         await self.add(parent, origin.parent_revision)
-        has_same_writes = can_be_same_revision(self._fingerprints[-1], origin.fingerprint)
-        if planner.revision != origin.parent_revision or not has_same_writes:
+        checksum = await asyncio.to_thread(planner.compute_keys_checksum)
+        if (planner.revision, checksum) != (origin.parent_revision, origin.checksum):
             cause = f"Cluster ID {branch.cluster_id} started with other writes than those that the store has."
             raise await parent.give_up(Unusable(cause), planner.revision)
         planner.bump(origin.revision)
-        self._fingerprints = array("I", [UNKNOWN_FINGERPRINT])
+        self._fingerprints = array("Q", [fingerprint_of((), (), planner.keys)])
 
     async def add(self, timeline: Timeline, until: int) -> None:
         """Add the revisions up to `until`. Of overlapping segments, any intact one will do, but all must agree."""
@@ -165,9 +169,8 @@ class _FirstPass:
             for stored in timeline.segments
             if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
         ]
-        if start == self._base_revision:
-            for schedule in sorted({stored.schedule for stored in needed}):
-                await _compare_with_base(planner, timeline, schedule)
+        if start == self._base_revision and any(stored.span.first_revision <= start + 1 for stored in needed):
+            await self._check_base(timeline, {stored.schedule for stored in needed})
         problem: Unusable | None = None
         self._progress.begin("Collecting", until - start)
         async with contextlib.aclosing(timeline.download_each(needed)) as contents:
@@ -184,6 +187,28 @@ class _FirstPass:
                 self._progress.done = planner.revision - start
         if planner.revision < until:
             raise await timeline.give_up(problem, planner.revision)
+
+    async def _check_base(self, timeline: Timeline, schedules: set[str]) -> None:
+        """Compare the base with the recorded writes that lead up to it.
+
+        Without marks of its own, only this shows that the base has the recorded history. One schedule must then have
+        all writes since a revision that both are known to share.
+        """
+        base = self._base
+        origin = origins(base.history).get(base.cluster_id)
+        first_shared = origin.revision if origin else 1
+        is_proven, error = bool(base.marks and base.marks.is_conclusive), None
+        for schedule in sorted(schedules):
+            comparison = await _compare_with_base(self._planner, timeline, schedule)
+            is_proven |= comparison.first_revision - 1 <= max(first_shared, timeline.shared_revisions[schedule])
+            error = comparison.error or error
+        if not is_proven:
+            message = (
+                f"Backup {base.name} has no mark, and the store lacks the recorded writes that lead up to it. The later"
+                " ones could be from another history. Name an earlier backup to start from."
+                f" {_describe_base_point(base)}"
+            )
+            raise error or AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)
 
     def _add_segment(
         self, timeline: Timeline, stored: StoredSegment, content: bytes | Unusable, until: int
@@ -215,25 +240,40 @@ def _another_history(stored: StoredSegment, nearest_revision: int) -> AgentError
     )
 
 
-async def _compare_with_base(planner: MergePlanner, timeline: Timeline, schedule: str) -> None:
+class _Comparison(NamedTuple):
+    """The revision from which all writes of the base were compared, and any error that prevented an earlier one."""
+
+    first_revision: int
+    error: AgentError | None
+
+
+async def _compare_with_base(planner: MergePlanner, timeline: Timeline, schedule: str) -> _Comparison:
     """Raise `AgentError` if the base has other writes than the schedule's segments that lead up to it.
 
     The replay needs none of these writes. After an unusable segment, the comparison therefore only starts again.
     """
     segments = timeline.leading_up_to(planner.revision, schedule)
-    overlap, reached = None, 0
+    overlap, error = None, None
+    first_revision = reached = 0
     async with contextlib.aclosing(timeline.download_each(segments)) as contents:
         for stored in segments:
             content = await anext(contents)
-            if isinstance(content, Unusable) or reached == planner.revision:
+            if reached == planner.revision:
+                continue
+            if isinstance(content, Unusable):
+                error = content.error or error
                 continue
             if overlap is None or stored.span.first_revision > reached + 1:
-                reached = stored.span.first_revision - 1
-                overlap = await asyncio.to_thread(planner.overlap_from, reached + 1)
+                first_revision = stored.span.first_revision
+                reached = first_revision - 1
+                overlap = await asyncio.to_thread(planner.overlap_from, first_revision)
             revisions = range(reached + 1, planner.revision + 1)
             reached = await asyncio.to_thread(_add_to_overlap, overlap, revisions, stored, content)
-    if overlap and reached == planner.revision and overlap.differs:
+    if overlap is None or reached < planner.revision:
+        return _Comparison(planner.revision + 1, error)
+    if overlap.differs:
         raise _another_history(segments[-1], planner.revision)
+    return _Comparison(first_revision, error)
 
 
 def _add_to_overlap(overlap: Overlap, revisions: range, stored: StoredSegment, content: bytes) -> int:

@@ -32,9 +32,9 @@ async def read_recent_backups(store: BackupStore, since: datetime) -> Catalog:
 
 
 async def find_lost_base(
-    reader: HistoryReader, catalog: Catalog, timeline: str, recorded_revision: int, site: Set[str]
+    reader: HistoryReader, catalog: Catalog, timeline: str, first_revision: int, site: Set[str]
 ) -> LostRevision | None:
-    """Return the highest revision of a backup that is ahead of the recording, and that etcd has lost.
+    """Return the highest revision of a backup that etcd has lost, if that is at least `first_revision`.
 
     Args:
         site: The IDs of this Kubernetes cluster. The backups of a copy in another one are ignored.
@@ -48,7 +48,7 @@ async def find_lost_base(
         if backup.manifest and (not site or site & site_ids(backup.manifest.history))
     )
     catalog = replace(catalog, backups=tuple(own))
-    missed = [base for base in catalog.manifests if base.revision > recorded_revision and not base.corrupt]
+    missed = [base for base in catalog.manifests if base.revision >= first_revision and not base.corrupt]
     if not missed:
         return None
     known = find_last_before_losses(catalog)

@@ -228,10 +228,12 @@ class Recorder:
         """Return the end of the lost writes that others have stored. Raises `EtcdError` or `StoreError`."""
         if self._now_ms() - cutter.confirmed_ms <= MAX_DELAY_MS:
             return None  # Such a short interruption allows for an election, but not for a backup and a rollback.
-        since_ms = self._recorded_until_ms(cutter) or self._started_ms
-        catalog = await read_recent_backups(self._store, from_milliseconds(since_ms))
+        catalog = await read_recent_backups(self._store, from_milliseconds(self._recorded_until_ms(cutter)))
+        # After a gap, the next segment would also continue a base that has exactly the cutter's revision.
+        follows_gap = self._recording_with_pending().last_revision(cutter.timeline) < cutter.last_revision
+        first_unchecked = cutter.last_revision if follows_gap else cutter.last_revision + 1
         site = site_ids(self._task.history)
-        lost_base = await find_lost_base(reader, catalog, cutter.timeline, cutter.last_revision, site)
+        lost_base = await find_lost_base(reader, catalog, cutter.timeline, first_unchecked, site)
         recordings = await read_other_recordings(reader, self._store, self._cluster.key, self._task.schedule)
         now = from_milliseconds(self._now_ms())
         losses = await find_losses_of_other_recorders(reader, recordings, cutter.timeline, now)

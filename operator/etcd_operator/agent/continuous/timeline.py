@@ -74,9 +74,16 @@ def cannot_replay(cause: str, nearest_revision: int) -> AgentError:
 
 
 class Timeline:
-    """The segments of a timeline that a replay from a base or an origin needs. All methods can raise `AgentError`."""
+    """The segments of a timeline that a replay from a base or an origin needs. All methods can raise `AgentError`.
 
-    def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment]) -> None:
+    Attributes:
+        shared_revisions: By schedule, the last recorded revision whose mark the base has.
+    """
+
+    def __init__(
+        self, store: SegmentStore, segments: Iterable[StoredSegment], shared_revisions: dict[str, int]
+    ) -> None:
+        self.shared_revisions = shared_revisions
         self._store = store
         self._identities, _ = mounted_identities(os.environ)
         self._damaged: list[StoredSegment] = []
@@ -97,13 +104,16 @@ class Timeline:
     @classmethod
     async def _list(cls, store: SegmentStore, timeline: str, revision: int, read_mark: ReadMark | None = None) -> Self:
         segments: list[StoredSegment] = []
+        shared_revisions: dict[str, int] = {}
         for schedule in await recording_schedules(store):
             # Only a later mark proves that the base has a segment's writes, because none is left during an alarm.
             mark = await asyncio.to_thread(read_mark, mark_lease_ids("recorder", schedule)) if read_mark else math.inf
             async for page in scan_segments(store, schedule, timeline):
                 needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)
                 segments += (StoredSegment(schedule, item) for item in needed)
-        return cls(store, segments)
+                shared = (item.span.last_revision for item in page if item.span.mark <= mark)
+                shared_revisions[schedule] = max((shared_revisions.get(schedule, 0), *shared))
+        return cls(store, segments, shared_revisions)
 
     def leading_up_to(self, revision: int, schedule: str) -> list[StoredSegment]:
         """Return the schedule's segments that have this revision, and those that precede them without a gap."""

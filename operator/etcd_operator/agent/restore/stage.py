@@ -34,9 +34,11 @@ from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STAGING_SUFFIX, ErrorCode, ImportOptions
 from etcd_operator.core.snapshot.database import read_contents, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
-from etcd_operator.core.snapshot.merge import read_last_revision
+from etcd_operator.core.snapshot.merge import KeysChecksum, read_last_revision, read_writes
 
 BACKUP_POLL_SECONDS = 0.25
+#: The checksum of a larger snapshot could exceed the container's memory, and would prolong a recovery by minutes.
+MAX_ORIGIN_WRITES = 5_000_000
 
 
 def prepare(volume: Path, name: str) -> Path:
@@ -155,7 +157,14 @@ def _read_origin(snapshot_path: Path, database_path: Path) -> list[int] | None:
     """Return the fields of `Origin`, or None if they cannot be read. The restore itself does not need them."""
     try:
         with snapshot_path.open("rb") as snapshot, database_path.open("rb") as database:
-            parent_revision, fingerprint = read_last_revision(snapshot)
-            return [parent_revision, read_last_revision(database)[0], fingerprint]
+            parent_revision, revision = read_last_revision(snapshot)[0], read_last_revision(database)[0]
+            if revision == parent_revision:
+                return None  # No replay crosses a migration, and the checksum would add to its downtime.
+            checksum = KeysChecksum()
+            for index, write in enumerate(read_writes(snapshot)):
+                if index == MAX_ORIGIN_WRITES:
+                    return None
+                checksum.add(write)
+            return [parent_revision, revision, checksum.compute()]
     except InvalidSnapshotError:
         return None

@@ -15,7 +15,7 @@ from etcd_operator.clients.etcd.messages import RoleList
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
-from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, fingerprint_of
+from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.etcd.marks import Marks, next_mark
 from etcd_operator.core.etcd.model import Endpoint
 
@@ -26,6 +26,8 @@ _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_by
 #: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _TIMEOUT_SECONDS: Final = 5.0
+#: etcd visits each key of its index to count them.
+_COUNT_TIMEOUT_SECONDS: Final = 25.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -41,8 +43,8 @@ class Change:
     revision: int
     events: bytes
     lease_ids: tuple[int, ...]
-    fingerprint: int = UNKNOWN_FINGERPRINT
-    previous_fingerprint: int = UNKNOWN_FINGERPRINT
+    fingerprint: int = 0
+    previous_fingerprint: int = 0
 
 
 @contextmanager
@@ -160,14 +162,23 @@ class HistoryReader:
 
     async def watch(self, cluster_id: int, after_revision: int) -> AsyncGenerator[Change, None]:
         """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded."""
-        previous_fingerprint = UNKNOWN_FINGERPRINT
+        key_count = await self._count_keys(after_revision)
+        previous_fingerprint = _fingerprint((), key_count)
         # Some releases omit deletions if a watch starts at the compacted revision (etcd-io/etcd#18089 and #19179).
         async with aclosing(self._watch_revisions(cluster_id, after_revision)) as revisions:
             async for events in revisions:
-                fingerprint = _fingerprint(events)
-                if events[0].kv.mod_revision > after_revision:
-                    yield _change_of(events, fingerprint, previous_fingerprint)
+                if events[0].kv.mod_revision <= after_revision:
+                    previous_fingerprint = _fingerprint(events, key_count)
+                    continue
+                key_count += _count_added_keys(events)
+                fingerprint = _fingerprint(events, key_count)
+                yield _change_of(events, fingerprint, previous_fingerprint)
                 previous_fingerprint = fingerprint
+
+    async def _count_keys(self, revision: int) -> int:
+        with _etcd_errors():
+            request = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=revision)
+            return int((await self._keys.Range(request, timeout=_COUNT_TIMEOUT_SECONDS)).count)
 
     async def _watch_revisions(self, cluster_id: int, first_revision: int) -> AsyncGenerator[Sequence[Any], None]:
         """Yield the events of each revision."""
@@ -203,9 +214,16 @@ def _check_response(response: Any, cluster_id: int) -> None:
         raise error_from("UNKNOWN", response.cancel_reason or "the watch was canceled")
 
 
-def _fingerprint(events: Sequence[Any]) -> int:
+def _count_added_keys(events: Sequence[Any]) -> int:
+    """Return the number of created keys minus that of deleted ones."""
+    created: int = sum(event.kv.version == 1 for event in events)
+    deleted: int = sum(event.type == rpc.Event.DELETE for event in events)
+    return created - deleted
+
+
+def _fingerprint(events: Sequence[Any], key_count: int) -> int:
     puts = [event.kv.SerializeToString() for event in events if event.type == rpc.Event.PUT]
-    return fingerprint_of(puts, [event.kv.key for event in events if event.type == rpc.Event.DELETE])
+    return fingerprint_of(puts, [event.kv.key for event in events if event.type == rpc.Event.DELETE], key_count)
 
 
 def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: int) -> Change:

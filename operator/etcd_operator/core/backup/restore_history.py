@@ -8,7 +8,7 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
 - `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
-- `CHILD.PARENT_REVISION.REVISION.FINGERPRINT/origin`: the `Origin` of a fork.
+- `CHILD.PARENT_REVISION.REVISION.CHECKSUM/origin`: the `Origin` of a fork.
 - `CLUSTER_ID/source`: a restored backup descends from this etcd cluster.
 - `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
 - `CLUSTER_ID.REVISION.TIME/lost`: a `LostRevision`.
@@ -87,24 +87,24 @@ class Origin:
     Attributes:
         parent_revision: The revision of that data before the revision bump. The fork has at most a lower bound.
         revision: Its revision after the bump. The child's first write has the next one.
-        fingerprint: That of `parent_revision`. A recovered member can have writes that its cluster never committed.
+        checksum: The `KeysChecksum` of that data. A recovered member can have writes that its cluster never committed.
     """
 
     parent_revision: int
     revision: int
-    fingerprint: int
+    checksum: int
 
     @classmethod
     def of_result(cls, result: Mapping[str, Any]) -> Self | None:
         """Read the result of a staging pod's last container. Return None if it has no valid origin."""
         match result.get("origin"):
-            case [int(parent_revision), int(revision), int(fingerprint)]:
-                origin = cls(parent_revision=parent_revision, revision=revision, fingerprint=fingerprint)
+            case [int(parent_revision), int(revision), int(checksum)]:
+                origin = cls(parent_revision=parent_revision, revision=revision, checksum=checksum)
                 return origin if origins([origin.entry_for("child")]) else None
         return None
 
     def entry_for(self, child: str) -> str:
-        return f"{child}.{self.parent_revision}.{self.revision}.{self.fingerprint}{ORIGIN_SUFFIX}"
+        return f"{child}.{self.parent_revision}.{self.revision}.{self.checksum}{ORIGIN_SUFFIX}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -212,7 +212,7 @@ def forks(history: Iterable[str]) -> list[Fork]:
 def origins(history: Iterable[str]) -> dict[str, Origin]:
     """Return the origins in a history by the cluster ID of the child. A fork without a revision bump has none."""
     return {
-        match[1]: Origin(parent_revision=int(match[2]), revision=int(match[3]), fingerprint=int(match[4]))
+        match[1]: Origin(parent_revision=int(match[2]), revision=int(match[3]), checksum=int(match[4]))
         for match in filter(None, map(_ORIGIN.fullmatch, history))
         if int(match[2]) < int(match[3])
     }

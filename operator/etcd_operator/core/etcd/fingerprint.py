@@ -1,7 +1,8 @@
 """Tells apart the writes that two histories have at one revision.
 
-Rolled-back volumes keep the cluster ID and reuse revisions. A *fingerprint* is a 32-bit checksum of a revision's
-writes. It is the same whether they come from a watch or from a snapshot.
+Rolled-back volumes keep the cluster ID and reuse revisions. A *fingerprint* has a 32-bit checksum of a revision's
+writes, and above it the number of keys after them. It is the same whether it comes from a watch or from a snapshot.
+The number shows earlier deletions, of which a compaction leaves no other trace.
 
 In old etcd releases, a compaction removes the deletions at the compacted revision, and a watch that starts there omits
 them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put. If such a release has
@@ -12,22 +13,26 @@ import zlib
 from collections.abc import Sequence
 from typing import Final
 
-#: The fingerprint of a revision of which no write is left. It had no put, because a compaction keeps those.
-UNKNOWN_FINGERPRINT: Final = 0
+_CHECKSUM_BITS: Final = 32
+#: The checksum of a revision of which no write is left. It had no put, because a compaction keeps those.
+_UNKNOWN_CHECKSUM: Final = 0
 #: This bit is set if the revision has a put.
 _PUT_BIT: Final = 1
 
 
-def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes]) -> int:
+def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes], key_count: int) -> int:
     """Return the fingerprint of a revision. `puts` are encoded KeyValue messages. The order of the writes matters."""
-    checksum = UNKNOWN_FINGERPRINT
+    checksum = _UNKNOWN_CHECKSUM
     for content in puts or deleted_keys:
         checksum = zlib.crc32(content, checksum)
-    return checksum | _PUT_BIT if puts else checksum & ~_PUT_BIT
+    checksum = checksum | _PUT_BIT if puts else checksum & ~_PUT_BIT
+    return key_count << _CHECKSUM_BITS | checksum
 
 
 def can_be_same_revision(first: int, second: int) -> bool:
     """Return whether two fingerprints can stand for the same writes."""
-    if UNKNOWN_FINGERPRINT in (first, second):
-        return not (first | second) & _PUT_BIT
+    first_count, first_checksum = divmod(first, 1 << _CHECKSUM_BITS)
+    second_count, second_checksum = divmod(second, 1 << _CHECKSUM_BITS)
+    if _UNKNOWN_CHECKSUM in (first_checksum, second_checksum):
+        return first_count == second_count and not (first | second) & _PUT_BIT
     return first == second

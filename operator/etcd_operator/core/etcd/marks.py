@@ -40,6 +40,11 @@ class Marks:
         return self.found < self.expected
 
     @property
+    def is_conclusive(self) -> bool:
+        """Whether marks show it if the backup and the recorded writes are from different histories."""
+        return bool(self.left) and self.has_recording is not None
+
+    @property
     def newest(self) -> int:
         return max(self.found, self.left)
 

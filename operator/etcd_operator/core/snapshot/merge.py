@@ -43,6 +43,8 @@ _ROLE_NAME_FIELD: Final = 1
 _UINT64_MASK: Final = 2**64 - 1
 _INDEX_BITS: Final = 36
 _CHUNK_BYTES: Final = 2**20
+#: A part of a key's digest, and the checksum of a write, which is 0 for a deletion.
+_CHECKSUM_ENTRY: Final = struct.Struct(">QI")
 
 #: The entries of buckets, by the name of the bucket and by their key.
 Buckets = dict[bytes, dict[bytes, bytes]]
@@ -150,6 +152,30 @@ class Overlap:
         self._has_unrecorded_write |= bool(unrecorded)
 
 
+class KeysChecksum:
+    """A 32-bit checksum of all existing keys with their values and revisions. A compaction does not change it.
+
+    It needs 12 bytes for each write. A dictionary of all keys would not fit in the last container of a staging pod.
+    """
+
+    def __init__(self) -> None:
+        self._shards = [bytearray() for _ in range(256)]
+
+    def add(self, write: Write) -> None:
+        """Add the next write."""
+        if write.key:  # Only etcd's own files have the empty entry of a revision bump.
+            digest, checksum = _digest(write.key), zlib.crc32(write.encoded) if write.version else 0
+            self._shards[digest[0]] += _CHECKSUM_ENTRY.pack(int.from_bytes(digest[1:9]), checksum)
+
+    def compute(self) -> int:
+        checksum = 0
+        for shard in self._shards:
+            latest = dict(_CHECKSUM_ENTRY.iter_unpack(shard))
+            existing = (_CHECKSUM_ENTRY.pack(*entry) for entry in sorted(latest.items()) if entry[1])
+            checksum = zlib.crc32(b"".join(existing), checksum)
+        return checksum
+
+
 class MergePlanner:
     """The first pass. The constructor reads the base, and raises `InvalidSnapshotError` if it cannot be merged.
 
@@ -178,9 +204,18 @@ class MergePlanner:
         self._latest: dict[bytes, int] = {}
         #: By the digest of each key with a lease: the lease's ID, and its TTL if that was recorded.
         self._leases: dict[bytes, tuple[int, int]] = {}
-        self.revision, self.base_fingerprint = read_last_revision(base)
+        self.revision, last_writes = read_last_revision(base)
         self.owner_roles = _read_owner_roles(base)
+        self._keys_checksum: KeysChecksum | None = None
         self._read_base(on_progress)
+        puts = [write.encoded for write in last_writes if write.version]
+        deleted_keys = [write.key for write in last_writes if not write.version]
+        self.base_fingerprint = fingerprint_of(puts, deleted_keys, self.keys)
+
+    @property
+    def keys(self) -> int:
+        """The number of keys at `revision`."""
+        return len(self._latest) - (_digest(b"") in self._latest)
 
     @property
     def write_count(self) -> int:
@@ -207,6 +242,17 @@ class MergePlanner:
         writes = ((main_revision(item.key), database.read_value(item)) for item in _key_entries(database, reverse=True))
         return Overlap(takewhile(lambda write: write[0] >= first_revision, writes), self._latest)
 
+    def track_keys_checksum(self) -> None:
+        """Read the base again, so that `compute_keys_checksum` works. This must precede `add`."""
+        self._keys_checksum = KeysChecksum()
+        for write in read_writes(self._base):
+            self._keys_checksum.add(write)
+
+    def compute_keys_checksum(self) -> int:
+        """Return the `KeysChecksum` at `revision`."""
+        assert self._keys_checksum is not None
+        return self._keys_checksum.compute()
+
     def add(self, revision: int, writes: Iterable[Write]) -> None:
         """Append the next revision. After `DivergedError`, the planner cannot be used."""
         count = len(self._entry_sizes)
@@ -217,6 +263,8 @@ class MergePlanner:
             if not is_next:
                 raise DivergedError(revision)
             self._add_write(revision, digest, write)
+            if self._keys_checksum:
+                self._keys_checksum.add(write)
         if revision != self.revision + 1 or len(self._entry_sizes) == count:
             raise DivergedError(revision)
         self.revision = revision
@@ -257,7 +305,7 @@ class MergePlanner:
         return MergePlan(
             revision=self.revision,
             compacted_revision=max(self._compaction, self._base_compaction),
-            keys=len(self._latest) - (_digest(b"") in self._latest),
+            keys=self.keys,
             page_bytes=database.header.page_bytes,
             entry_sizes=self._entry_sizes,
             small_buckets=buckets,
@@ -333,8 +381,8 @@ class MergeWriter:
         return sha256.hexdigest()
 
 
-def read_last_revision(snapshot: BinaryIO) -> tuple[int, int]:
-    """Return the revision at which etcd would start on the snapshot, and its fingerprint. Only its pages are read.
+def read_last_revision(snapshot: BinaryIO) -> tuple[int, list[Write]]:
+    """Return the revision at which etcd would start on the snapshot, and its writes. Only their pages are read.
 
     Raises:
         InvalidSnapshotError: The snapshot is damaged.
@@ -349,9 +397,14 @@ def read_last_revision(snapshot: BinaryIO) -> tuple[int, int]:
         # A watch does not deliver the empty entry that a revision bump leaves.
         if encoded := database.read_value(entry):
             writes.append(_parse_entry(entry.key, encoded))
-    writes.reverse()
-    puts = [write.encoded for write in writes if write.version]
-    return revision, fingerprint_of(puts, [write.key for write in writes if not write.version])
+    return revision, writes[::-1]
+
+
+def read_writes(snapshot: BinaryIO) -> Iterator[Write]:
+    """Yield all writes that the snapshot has, in order. Raises `InvalidSnapshotError`."""
+    database = Database(snapshot)
+    for entry in _key_entries(database):
+        yield _parse_entry(entry.key, database.read_value(entry))
 
 
 def _digest(key: bytes) -> bytes:

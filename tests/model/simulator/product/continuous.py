@@ -25,6 +25,7 @@ from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import CLIENT_OF, PURPOSE_LABEL, Manifest
+from model.simulator.applied import live_puts
 from model.simulator.etcd import Data
 from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
 from model.simulator.product.backup_store import ObjectStore
@@ -99,9 +100,10 @@ class SteppedRecorder(Recorder):
 
 
 def _fingerprint_at(data: Data, revision: int) -> int:
-    """Each entry counts as a deletion, because a simulated base has no fingerprint, and that matches any deletion."""
+    """Each entry counts as a deletion, because a simulated base has no last write, and that matches any deletion."""
     position = revision - data.revision_offset
-    return fingerprint_of([], [entry.encode() for _, entry in data.log[max(position - 1, 0) : position]])
+    entries = [entry.encode() for _, entry in data.log[max(position - 1, 0) : position]]
+    return fingerprint_of([], entries, len(live_puts(data.log[: max(position, 0)])))
 
 
 class Recorders:

@@ -7,7 +7,7 @@ import hashlib
 import json
 import os
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -26,6 +26,7 @@ from etcd_operator.agent.restore import replay_check
 from etcd_operator.agent.restore.fetch import fetch, requested_revision
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.continuous.protocol import ReplayTestTask
+from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.helper.protocol import (
     IDENTITY_VARIABLE,
     NAME_VARIABLE,
@@ -38,7 +39,7 @@ from etcd_operator.core.snapshot.merge import DivergedError
 from model.simulator.applied import live_puts
 from model.simulator.product.backup_store import ObjectStore
 from model.simulator.product.continuous import run_async
-from model.simulator.restores import Backup
+from model.simulator.restores import Backup, checksum_of
 from model.simulator.store import Store
 from support.manifests import secret_data
 
@@ -153,7 +154,6 @@ class _Overlap:
 class _Merge:
     """Takes the place of `MergePlanner` and of its `MergePlan`. Each revision has one write, which is a log entry."""
 
-    base_fingerprint = 0
     entry_sizes = ()
 
     def __init__(self, bucket: ObjectStore, base: BinaryIO, *, compaction: int, **_: Any) -> None:
@@ -161,6 +161,7 @@ class _Merge:
         self.base = bucket.content_of(base.read())
         self.compacted_revision = compaction
         self.revision = self.base.revision
+        self.base_fingerprint = fingerprint_of([], [], len(self.base.entries))
         self.owner_roles = self.base.users.owner_roles
         self.writes: list[str] = []
 
@@ -176,9 +177,14 @@ class _Merge:
     def keys(self) -> int:
         return len(self.entries)
 
-    def read_mark(self, lease_ids: Iterable[int]) -> int:
-        """A simulated base has no leases, so it is compared with all segments that lead up to it."""
-        return 0
+    def track_keys_checksum(self) -> None:
+        pass
+
+    def compute_keys_checksum(self) -> int:
+        return checksum_of(self.entries)
+
+    def read_mark(self, lease_ids: Sequence[int]) -> int:
+        return dict(self.base.marks).get(lease_ids[0], 0)
 
     def overlap_from(self, first_revision: int) -> _Overlap:
         return _Overlap(self.base)

@@ -257,6 +257,7 @@ class Jobs:
             alarms=applied.alarms,
             version=process.version,
             cluster_id=cluster_id,
+            marks=tuple(self._marks.by_cluster_id[data.cluster_id].items()),
         )
         file = self._bucket.encode_snapshot(content)
         return SnapshotSource(

@@ -9,7 +9,7 @@ from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, MAX_SEGMENT_BYTE
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Recording, Segment
-from etcd_operator.core.etcd.fingerprint import UNKNOWN_FINGERPRINT, fingerprint_of
+from etcd_operator.core.etcd.fingerprint import fingerprint_of
 
 START_MS = 1_700_000_000_000
 
@@ -101,8 +101,8 @@ def test_first_confirmation_is_stored_at_once_after_catching_up() -> None:
 @pytest.mark.parametrize("is_put", [False, True])
 def test_only_a_deletion_can_have_been_compacted_away(is_put: bool) -> None:
     history = History()
-    cutter, fingerprint = history.cutter, fingerprint_of([b"put"] * is_put, [b"key"])
+    cutter, fingerprint = history.cutter, fingerprint_of([b"put"] * is_put, [b"key"], 5)
     change = Change(revision=2, events=b"", lease_ids=(), fingerprint=fingerprint)
     cutter.add(Record(change=change, arrived_ms=START_MS, lease_ttls={}))
-    following = Change(revision=3, events=b"", lease_ids=(), previous_fingerprint=UNKNOWN_FINGERPRINT)
+    following = Change(revision=3, events=b"", lease_ids=(), previous_fingerprint=fingerprint_of([], [], 5))
     assert cutter.is_next(following) is not is_put

@@ -19,15 +19,16 @@ from etcd_operator.agent.restore import stage
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
-from etcd_operator.agent.store.segments import read_recording
+from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.api.cluster.spec import SUPPORTED_MINORS
 from etcd_operator.core.backup.metadata import manifest_name
-from etcd_operator.core.continuous.segments import from_milliseconds
+from etcd_operator.core.backup.restore_history import Fork, Origin
+from etcd_operator.core.continuous.segments import HistoryMarker, from_milliseconds
 from etcd_operator.core.etcd.marks import mark_lease_ids
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.protobuf import decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import MAX_READ_BYTES
-from etcd_operator.core.snapshot.merge import NEWEST_STORAGE_VERSION, MergeWriter
+from etcd_operator.core.snapshot.merge import NEWEST_STORAGE_VERSION, KeysChecksum, MergeWriter, Write
 from etcd_operator.core.snapshot.space import RESERVE_BYTES
 from support.encryption import RECIPIENT
 from support.histories import (
@@ -39,6 +40,7 @@ from support.histories import (
     arrival_ms,
     read_buckets,
     revision_name,
+    write_buckets,
 )
 
 
@@ -261,11 +263,12 @@ async def test_base_whose_last_deletion_was_compacted_away_does_not_continue_wit
 
 @pytest.mark.parametrize("value", [b"put", None])
 async def test_write_to_a_key_that_the_base_lacks_is_refused(replay: Replay, value: bytes | None) -> None:
-    history = replay.history
-    history.write({b"lost": b""})
-    history.write({b"other": b""})
-    await history.save_base(replay.store, {b"key": {revision_name(3): history.entries(3)[revision_name(3)]}})
-    await history.save_segment(replay.store, 4, history.write({b"lost": value}))
+    own, other = replay.history, History()
+    for history, key in ((own, b"kept"), (other, b"lost")):
+        history.write({key: b""})
+        history.write({b"heartbeat": b""})
+    await own.save_base(replay.store)
+    await other.save_segment(replay.store, 4, other.write({b"lost": value}))
     assert "Revision 4 does not continue" in await replay.refusal(4)
 
 
@@ -373,6 +376,119 @@ async def test_base_with_another_deletion_is_not_joined(replay: Replay) -> None:
     await own.save_base(replay.store)
     await other.save_segment(replay.store, 3, other.write({b"later": b""}))
     assert "has another history" in await replay.refusal(other.revision)
+
+
+@pytest.mark.parametrize("has_earlier_segments", [False, True])
+async def test_base_that_has_compacted_another_deletion_is_not_joined(
+    replay: Replay, has_earlier_segments: bool
+) -> None:
+    own = history_with_heartbeats([{b"first": None, b"second": None}])
+    other = history_with_heartbeats([{b"first": None}])
+    await own.save_base(replay.store, {b"key": own.entries(own.revision, compaction=own.revision)})
+    last = other.write({b"later": b""})
+    await other.save_segment(replay.store, 2 if has_earlier_segments else last, last)
+    assert "has another history" in await replay.refusal(last)
+
+
+async def record_after_base_without_marks(replay: Replay, own: History, recorded: History, mark: int = 2) -> list[str]:
+    """Store a base at revision 6 with this mark of the recorder, and a segment for each revision from 2 to 7."""
+    await own.save_base(replay.store, recorder_mark(mark), safety_snapshot=True)
+    revisions = range(2, recorded.write({b"later": b""}) + 1)
+    return [await recorded.save_segment(replay.store, revision, revision, mark=revision) for revision in revisions]
+
+
+@pytest.mark.parametrize("fault", ["pruned", "deleted", "damaged"])
+async def test_base_without_marks_is_not_continued_unless_it_can_be_compared(replay: Replay, fault: str) -> None:
+    own, recorded = map(history_with_heartbeats, DIFFERENT_WRITES["other key"])
+    names = await record_after_base_without_marks(replay, own, recorded)
+    if fault == "damaged":
+        await replay.store.put(names[1], b"damaged")
+    else:
+        await replay.store.delete(*(names[:4] if fault == "pruned" else names[1:2]))
+    message = await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
+    assert "Name an earlier backup" in message
+    assert message.endswith("point is backup base itself, at revision 6.")
+
+
+async def test_comparison_of_a_base_without_marks_is_retried_after_an_error_of_the_store(replay: Replay) -> None:
+    replay.store = store = ArchivingStore(replay.folder / "store")
+    own, recorded = (history_with_heartbeats([{b"key": b""}]) for _ in range(2))
+    names = await record_after_base_without_marks(replay, own, recorded)
+    store.archived = names[1]
+    await replay.refusal(7, ErrorCode.STORE_ERROR)
+
+
+@pytest.mark.parametrize("mark", [0, 2, 4, 6])
+async def test_base_without_marks_needs_only_the_segments_since_the_recorders_mark(replay: Replay, mark: int) -> None:
+    own, recorded = (history_with_heartbeats([{b"key": b""}]) for _ in range(2))
+    names = await record_after_base_without_marks(replay, own, recorded, mark)
+    for name in names[: max(mark - 2, 0)]:
+        await replay.store.delete(name)
+    await recorded.save_segment(replay.store, 5, 7, schedule="other", recipients=(RECIPIENT,), mark=9)
+    assert (await replay.fetch(7))["keys"] == len(recorded.keys)
+
+
+async def test_first_base_of_restored_data_needs_no_mark(replay: Replay) -> None:
+    history = replay.history
+    history.revision = 1000
+    history.write({b"in base": b""})
+    origin = Origin(parent_revision=1, revision=1000, checksum=0).entry_for("e1")
+    await history.save_base(replay.store, safety_snapshot=True, history=(origin,))
+    await history.save_segment(replay.store, 1001, history.write({b"later": b""}), mark=5)
+    assert (await replay.fetch(1002))["keys"] == 2
+
+
+def test_checksum_is_the_one_that_stored_origins_have() -> None:
+    checksum = KeysChecksum()
+    for key in (b"first", b"second"):
+        checksum.add(Write(key, b"encoded " + key, 1))
+    assert checksum.compute() == 635914872
+
+
+def finish_staging(volume: Path, entries: dict[bytes, bytes], bumped_revision: int) -> Origin | None:
+    staged = stage.prepare(volume, "new")
+    (staged / "data/member/snap").mkdir(parents=True)
+    (staged / "snapshot.db").write_bytes(write_buckets({b"key": entries, b"meta": {}}))
+    bumped = {b"key": entries, b"meta": {b"finishedCompactRev": revision_name(bumped_revision)}}
+    (staged / "data/member/snap/db").write_bytes(write_buckets(bumped))
+    return Origin.of_result(stage.finish(volume, "new"))
+
+
+async def record_fork(replay: Replay, recorded: History, restored: History) -> int:
+    """Store the parent's base and segments, and a child that started with `restored`. Return the child's revision."""
+    await History().save_base(replay.store)
+    await recorded.save_segment(replay.store, 2, recorded.revision)
+    parent_revision, restored.revision = restored.revision, 1000
+    entries = restored.entries(parent_revision, compaction=parent_revision)
+    origin = finish_staging(replay.folder / "store" / "volume", entries, 1000)
+    assert origin is not None
+    fork = Fork(parent="e1", revision=None, child="c2", time=from_milliseconds(arrival_ms(1000)))
+    for entry in (fork.entry, origin.entry_for("c2")):
+        await replay.store.put(stored_name("auto", HistoryMarker(namespace="ns", cluster="a", entry=entry).name), b"")
+    await restored.save_segment(replay.store, 1001, restored.write({b"in child": b""}), timeline="ns.c2")
+    return restored.revision
+
+
+@pytest.mark.parametrize("difference", DIFFERENT_WRITES)
+async def test_fork_from_another_history_is_refused(replay: Replay, difference: str) -> None:
+    revision = await record_fork(replay, *map(history_with_heartbeats, DIFFERENT_WRITES[difference]))
+    assert "started with other writes" in await replay.refusal(revision)
+
+
+@pytest.mark.parametrize(("max_writes", "has_origin"), [(5, False), (6, True)])
+def test_very_large_snapshot_is_staged_without_an_origin(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, max_writes: int, has_origin: bool
+) -> None:
+    monkeypatch.setattr(stage, "MAX_ORIGIN_WRITES", max_writes)
+    assert bool(finish_staging(tmp_path, history_with_heartbeats([{b"key": b""}]).entries(6), 1000)) is has_origin
+
+
+@pytest.mark.parametrize("seed", range(5))
+async def test_fork_from_the_recorded_history_is_replayed(replay: Replay, seed: int) -> None:
+    recorded, restored = History(), History()
+    for history in (recorded, restored):
+        history.write_randomly(random.Random(seed), 60)
+    assert (await replay.fetch(await record_fork(replay, recorded, restored)))["keys"] == len(restored.keys)
 
 
 @pytest.mark.parametrize("seed", range(10))

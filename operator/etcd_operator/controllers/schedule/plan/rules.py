@@ -108,9 +108,11 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
         return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = [item for item in bases if item.name in references and item.revision < record.revision]
-    first_needed = min((item.revision for item in bases if item not in outlived), default=None)
-    if first_needed is None:
+    oldest = min((item for item in bases if item not in outlived), key=lambda item: item.revision, default=None)
+    # A replay from a base without marks also needs the segments that lead up to it.
+    if oldest is None or not (oldest.contents.marks and oldest.contents.marks.is_conclusive):
         return delete_backup(record)
+    first_needed = oldest.revision
     body = {"metadata": {"annotations": {PRUNE_SEGMENTS: str(first_needed)}}}
     releases = (
         MergePatch(kind="EtcdBackup", name=item.name, resource_version=item.resource_version, body=body)
