@@ -617,6 +617,12 @@ async def test_pods_with_different_clocks_never_lower_the_mark(lab: Lab) -> None
             assert 0 < min(left) <= max(left) == await reader.read_mark(lease_ids)
 
 
+async def test_backup_leaves_no_mark_after_a_client_has_granted_the_highest_one(lab: Lab) -> None:
+    forged = rpc.LeaseGrantRequest(ID=mark_lease_ids("backup", SCHEDULE)[0], TTL=9 * 10**9)
+    await lab.call(rpc.LeaseStub, "LeaseGrant", forged)
+    assert (await lab.back_up()).marks == Marks(found=forged.TTL, has_recording=False)
+
+
 async def test_recorder_leaves_no_mark_if_etcd_has_lost_the_last_one(lab: Lab) -> None:
     async with lab.recording():
         recorded = await lab.wait_until_stored(await lab.put(b"recorded"))

@@ -25,10 +25,10 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import origins
 from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
 from etcd_operator.core.etcd.fingerprint import can_be_same_revision, fingerprint_of
+from etcd_operator.core.etcd.marks import are_conclusive
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Overlap, Write
@@ -106,7 +106,7 @@ async def _merge(
     timeline = await Timeline.of_base(store, manifest, planner.read_mark)
     route = await timeline.route_to(target.revision, manifest)
     if route:
-        await asyncio.to_thread(planner.track_keys_checksum)
+        await asyncio.to_thread(planner.track_keys_checksum, progress.update)
     first_pass = _FirstPass(planner, manifest, progress)
     for branch in route:
         await first_pass.add_until_fork(timeline, branch)
@@ -195,17 +195,15 @@ class _FirstPass:
         all writes since a revision that both are known to share.
         """
         base = self._base
-        origin = origins(base.history).get(base.cluster_id)
-        first_shared = origin.revision if origin else 1
-        is_proven, error = bool(base.marks and base.marks.is_conclusive), None
+        is_proven, error = are_conclusive(base.marks), None
         for schedule in sorted(schedules):
             comparison = await _compare_with_base(self._planner, timeline, schedule)
-            is_proven |= comparison.first_revision - 1 <= max(first_shared, timeline.shared_revisions[schedule])
+            is_proven |= comparison.first_revision <= timeline.shared_revision(schedule) + 1
             error = comparison.error or error
         if not is_proven:
             message = (
-                f"Backup {base.name} has no mark, and the store lacks the recorded writes that lead up to it. The later"
-                " ones could be from another history. Name an earlier backup to start from."
+                f"Cannot show that the recorded writes continue backup {base.name}, because the segments that lead up"
+                " to it are missing or damaged. Name an earlier backup to start from."
                 f" {_describe_base_point(base)}"
             )
             raise error or AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)

@@ -344,7 +344,7 @@ class Recorder:
         marks = await reader.advance_mark(self._mark_ids, cutter.mark, self._clock())
         if marks.is_missing:  # gRPC can reconnect unnoticed, for example while this process is frozen.
             raise EtcdError(ErrorKind.UNAVAILABLE, "the watch no longer follows the cluster")
-        cutter.mark = marks.left or cutter.mark
+        cutter.mark = marks.left or marks.found
 
     def _check_continuity(self, cutter: Cutter, change: Change) -> None:
         """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""

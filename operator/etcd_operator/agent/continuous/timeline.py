@@ -5,7 +5,7 @@ import contextlib
 import math
 import os
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final, NamedTuple, Self
@@ -68,22 +68,23 @@ class Unusable(NamedTuple):
     error: AgentError | None = None
 
 
+class _BaseMark(NamedTuple):
+    """A recorder's mark in the base, and the last revision of its segments with a lower one."""
+
+    mark: float
+    earlier_revision: int
+
+
 def cannot_replay(cause: str, nearest_revision: int) -> AgentError:
     message = f"{cause} The nearest restorable point is revision {nearest_revision}."
     return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
 
 
 class Timeline:
-    """The segments of a timeline that a replay from a base or an origin needs. All methods can raise `AgentError`.
+    """The segments of a timeline that a replay from a base or an origin needs. All methods can raise `AgentError`."""
 
-    Attributes:
-        shared_revisions: By schedule, the last recorded revision whose mark the base has.
-    """
-
-    def __init__(
-        self, store: SegmentStore, segments: Iterable[StoredSegment], shared_revisions: dict[str, int]
-    ) -> None:
-        self.shared_revisions = shared_revisions
+    def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment], marks: Mapping[str, _BaseMark]) -> None:
+        self._marks = marks
         self._store = store
         self._identities, _ = mounted_identities(os.environ)
         self._damaged: list[StoredSegment] = []
@@ -104,16 +105,31 @@ class Timeline:
     @classmethod
     async def _list(cls, store: SegmentStore, timeline: str, revision: int, read_mark: ReadMark | None = None) -> Self:
         segments: list[StoredSegment] = []
-        shared_revisions: dict[str, int] = {}
+        marks: dict[str, _BaseMark] = {}
         for schedule in await recording_schedules(store):
             # Only a later mark proves that the base has a segment's writes, because none is left during an alarm.
             mark = await asyncio.to_thread(read_mark, mark_lease_ids("recorder", schedule)) if read_mark else math.inf
+            earlier_revision = 0
             async for page in scan_segments(store, schedule, timeline):
                 needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)
                 segments += (StoredSegment(schedule, item) for item in needed)
-                shared = (item.span.last_revision for item in page if item.span.mark <= mark)
-                shared_revisions[schedule] = max((shared_revisions.get(schedule, 0), *shared))
-        return cls(store, segments, shared_revisions)
+                earlier = (item.span.last_revision for item in page if item.span.mark < mark)
+                earlier_revision = max((earlier_revision, *earlier))
+            marks[schedule] = _BaseMark(mark, earlier_revision)
+        return cls(store, segments, marks)
+
+    def shared_revision(self, schedule: str) -> int:
+        """Return the last of the schedule's revisions that the base is known to have, or 0.
+
+        During an alarm, the next segments repeat a mark. It stands only for the first of them.
+        """
+        mark, shared = self._marks[schedule]
+        end = -1
+        for span in (item.span for item in self.segments if item.schedule == schedule and item.span.mark == mark):
+            if span.first_revision > end + 1:
+                shared = max(shared, span.last_revision)
+            end = max(end, span.last_revision)
+        return shared
 
     def leading_up_to(self, revision: int, schedule: str) -> list[StoredSegment]:
         """Return the schedule's segments that have this revision, and those that precede them without a gap."""

@@ -120,7 +120,8 @@ class HistoryReader:
         """
         ttls = await asyncio.gather(*map(self.granted_ttl, lease_ids))
         marks = Marks(expected=expected, found=max(ttls))
-        if marks.is_missing:
+        mark = next_mark(marks.found, now_seconds)
+        if marks.is_missing or mark <= marks.found:  # Only a client can have granted the highest mark.
             return marks
         # Two pods can do this at once. Neither revokes the newest mark, unless it stalls while the other leaves two.
         newest = ttls.index(marks.found)
@@ -128,7 +129,7 @@ class HistoryReader:
             if ttls[index] and index != newest:
                 await self._revoke(lease_id)
         free_id = lease_ids[(newest + 1) % len(lease_ids)]
-        return replace(marks, left=await self._grant(free_id, next_mark(marks.found, now_seconds)))
+        return replace(marks, left=await self._grant(free_id, mark))
 
     async def _revoke(self, lease_id: int) -> None:
         try:

@@ -8,6 +8,7 @@ from typing import Self
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.continuous.segments import Recording, Span, cluster_id_of, from_milliseconds, timeline_of
+from etcd_operator.core.etcd.marks import are_conclusive
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 
 _SECOND = timedelta(seconds=1)
@@ -21,6 +22,7 @@ class Base:
         revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
         started_at, completed_at: Rounded down to a whole second.
         losses: The lost revisions that are known without the recording's markers.
+        has_marks: See `core.etcd.marks.are_conclusive`.
     """
 
     name: str
@@ -30,6 +32,7 @@ class Base:
     started_at: datetime
     completed_at: datetime
     losses: tuple[LostRevision, ...] = ()
+    has_marks: bool = True
 
     @classmethod
     def of(cls, manifest: BackupManifest) -> Self:
@@ -41,6 +44,7 @@ class Base:
             started_at=parse_timestamp(manifest.started_at),
             completed_at=parse_timestamp(manifest.completed_at),
             losses=tuple(lost_revisions(manifest.history)),
+            has_marks=are_conclusive(manifest.marks),
         )
 
     @property
@@ -50,9 +54,20 @@ class Base:
 
     def reach(self, recording: Recording) -> int:
         """Return the highest revision to which a replay can advance from this base."""
+        return recording.reach(self.timeline, self.revision) if self.is_continued_by(recording) else self.revision
+
+    def is_continued_by(self, recording: Recording) -> bool:
+        """Whether a replay can show that the later revisions belong to this backup's history."""
         if any(span.last_revision > self.revision for span in self.discarded_spans(recording)):
-            return self.revision
-        return recording.reach(self.timeline, self.revision)
+            return False
+        return self.has_marks or self._follows_start_of(recording)
+
+    def _follows_start_of(self, recording: Recording) -> bool:
+        """Whether the recording began before this backup, and leads up to its revision without a gap."""
+        spans = (span for span in recording.of_timeline(self.timeline) if span.first_revision <= self.revision + 1)
+        earlier = (span for span in spans if span.is_timed and from_milliseconds(span.since_ms) < self.usable_from)
+        last = max((span.last_revision for span in earlier), default=None)
+        return last is not None and Recording(spans=recording.spans).reach(self.timeline, last) >= self.revision
 
     def discarded_spans(self, recording: Recording) -> list[Span]:
         """Return the spans whose last writes a rollback of the volumes had discarded before this backup began."""
@@ -105,6 +120,8 @@ def find_windows(bases: Sequence[Base], recording: Recording) -> list[Window]:
 
 def _windows_of_base(base: Base, recording: Recording) -> Iterator[Window]:
     """Yield the periods that a replay from this base can restore."""
+    if not base.is_continued_by(recording):
+        return
     reach = base.reach(recording)
     invalid_times = [span.since_ms for span in recording.invalid_after(base.timeline, base.revision)]
     for span in recording.of_timeline(base.timeline):

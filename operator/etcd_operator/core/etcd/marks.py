@@ -40,13 +40,16 @@ class Marks:
         return self.found < self.expected
 
     @property
-    def is_conclusive(self) -> bool:
-        """Whether marks show it if the backup and the recorded writes are from different histories."""
-        return bool(self.left) and self.has_recording is not None
-
-    @property
     def newest(self) -> int:
         return max(self.found, self.left)
+
+
+def are_conclusive(marks: Marks | None) -> bool:
+    """Return whether a backup has left its mark and has compared the recorders' marks.
+
+    The backup or the recorder then notices if the two have different histories, whichever of them comes later.
+    """
+    return bool(marks and marks.left and marks.has_recording is not None)
 
 
 def mark_lease_ids(owner: Literal["backup", "recorder"], schedule: str) -> tuple[int, int, int]:

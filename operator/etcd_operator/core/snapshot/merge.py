@@ -242,10 +242,11 @@ class MergePlanner:
         writes = ((main_revision(item.key), database.read_value(item)) for item in _key_entries(database, reverse=True))
         return Overlap(takewhile(lambda write: write[0] >= first_revision, writes), self._latest)
 
-    def track_keys_checksum(self) -> None:
+    def track_keys_checksum(self, on_progress: OnProgress) -> None:
         """Read the base again, so that `compute_keys_checksum` works. This must precede `add`."""
         self._keys_checksum = KeysChecksum()
-        for write in read_writes(self._base):
+        for index, write in enumerate(read_writes(self._base)):
+            on_progress(index, self.write_count)
             self._keys_checksum.add(write)
 
     def compute_keys_checksum(self) -> int:

@@ -177,7 +177,7 @@ class _Merge:
     def keys(self) -> int:
         return len(self.entries)
 
-    def track_keys_checksum(self) -> None:
+    def track_keys_checksum(self, on_progress: object) -> None:
         pass
 
     def compute_keys_checksum(self) -> int:

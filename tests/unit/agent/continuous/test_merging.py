@@ -410,6 +410,22 @@ async def test_base_without_marks_is_not_continued_unless_it_can_be_compared(rep
     assert message.endswith("point is backup base itself, at revision 6.")
 
 
+@pytest.mark.parametrize("is_same_history", [False, True])
+async def test_mark_that_an_alarm_has_kept_stands_only_for_its_first_segment(
+    replay: Replay, is_same_history: bool
+) -> None:
+    writes, other_writes = DIFFERENT_WRITES["other deletion"]
+    own, recorded = map(history_with_heartbeats, (writes, writes if is_same_history else other_writes))
+    await own.save_base(replay.store, recorder_mark(2), safety_snapshot=True)
+    revisions = range(2, recorded.write({b"later": b""}) + 1)
+    names = [await recorded.save_segment(replay.store, revision, revision, mark=2) for revision in revisions]
+    if is_same_history:
+        assert (await replay.fetch(7))["revision"] == 7
+    else:
+        await replay.store.put(names[1], b"damaged")
+        await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
+
+
 async def test_comparison_of_a_base_without_marks_is_retried_after_an_error_of_the_store(replay: Replay) -> None:
     replay.store = store = ArchivingStore(replay.folder / "store")
     own, recorded = (history_with_heartbeats([{b"key": b""}]) for _ in range(2))
@@ -418,24 +434,14 @@ async def test_comparison_of_a_base_without_marks_is_retried_after_an_error_of_t
     await replay.refusal(7, ErrorCode.STORE_ERROR)
 
 
-@pytest.mark.parametrize("mark", [0, 2, 4, 6])
+@pytest.mark.parametrize("mark", [2, 4, 6])
 async def test_base_without_marks_needs_only_the_segments_since_the_recorders_mark(replay: Replay, mark: int) -> None:
     own, recorded = (history_with_heartbeats([{b"key": b""}]) for _ in range(2))
     names = await record_after_base_without_marks(replay, own, recorded, mark)
-    for name in names[: max(mark - 2, 0)]:
+    for name in names[: mark - 2]:
         await replay.store.delete(name)
     await recorded.save_segment(replay.store, 5, 7, schedule="other", recipients=(RECIPIENT,), mark=9)
     assert (await replay.fetch(7))["keys"] == len(recorded.keys)
-
-
-async def test_first_base_of_restored_data_needs_no_mark(replay: Replay) -> None:
-    history = replay.history
-    history.revision = 1000
-    history.write({b"in base": b""})
-    origin = Origin(parent_revision=1, revision=1000, checksum=0).entry_for("e1")
-    await history.save_base(replay.store, safety_snapshot=True, history=(origin,))
-    await history.save_segment(replay.store, 1001, history.write({b"later": b""}), mark=5)
-    assert (await replay.fetch(1002))["keys"] == 2
 
 
 def test_checksum_is_the_one_that_stored_origins_have() -> None:

@@ -301,7 +301,19 @@ def test_segments_are_pruned_only_up_to_the_oldest_remaining_base() -> None:
 def test_segments_that_lead_up_to_a_base_without_marks_are_not_pruned(marks: Marks | None) -> None:
     observed = recorded(3)
     observed = with_backup(observed, 1, contents=replace(observed.backups[1].contents, marks=marks))
-    assert pruned_before(observed, 0) == [None]
+    assert pruned_before(observed, 0) == ["100"]
+    assert pruned_before(with_backup(observed, 0, revision=110), 0) == [None]
+
+
+def test_extra_base_follows_a_base_without_marks_from_before_the_recording() -> None:
+    observed = recorded(1)
+    recording = observed.recorder.recording
+    assert recording is not None
+    late = Recording(spans=tuple(replace(span, since_ms=span.until_ms - 1000) for span in recording.spans))
+    observed = with_recorder(observed, recording=late)
+    assert not find_extra_base(observed)
+    observed = with_backup(observed, 0, contents=replace(observed.backups[0].contents, marks=None))
+    assert (bool(find_extra_base(observed)), restore_windows(observed)) == (True, ())
 
 
 @pytest.mark.parametrize(

@@ -44,6 +44,16 @@ def base(revision: int, seconds: int, latest: int = 0, timeline: str = "ns.a") -
     )
 
 
+@pytest.mark.parametrize(
+    ("earlier", "reach"),
+    [([], 10), ([span(2, 8, 0, 50)], 10), ([span(2, 10, 0, 50)], 20), ([span(2, 5, 0, 50), span(6, 10)], 20)],
+    ids=["new recording", "gap", "pause", "caught up"],
+)
+def test_base_without_marks_is_continued_only_by_an_earlier_recording(earlier: list[Span], reach: int) -> None:
+    stored = recording(*earlier, span(11, 20, 200, 300))
+    assert (base(10, 100).reach(stored), replace(base(10, 100), has_marks=False).reach(stored)) == (20, reach)
+
+
 def periods(bases: list[Base], stored: Recording) -> list[tuple[float, float]]:
     windows = find_windows(bases, stored)
     return [((window.start - START).total_seconds(), (window.end - START).total_seconds()) for window in windows]

@@ -19,6 +19,7 @@ from etcd_operator.core.continuous.segments import (
     to_milliseconds,
 )
 from etcd_operator.core.continuous.windows import Base, Window, find_windows
+from etcd_operator.core.etcd.marks import are_conclusive
 
 #: How far beyond its interval the recorder may be behind before it counts as stopped. This covers an election, a
 #: restart of its connection and a slow upload.
@@ -82,6 +83,7 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
         started_at=backup.taken_at,
         completed_at=backup.completed_at or backup.created_at,
         losses=tuple(lost_revisions(backup.contents.history)),
+        has_marks=are_conclusive(backup.contents.marks),
     )
 
 

@@ -47,7 +47,7 @@ _CLIENT_URL, _PEER_URL, _HEALTH_PORT = "https://127.0.0.1:2379", "http://127.0.0
 _MAX_REQUEST_MILLICORES = 500
 _FINAL_STAGES = (
     Stage(RESTORE_CONTAINER, "Building the data directory"),
-    Stage(FINISH_CONTAINER, "Flushing the data to disk"),
+    Stage(FINISH_CONTAINER, "Reading the keys and flushing the data to disk"),
 )
 _BACKUP_STAGES = (Stage(FETCH_CONTAINER, "Downloading the backup", "Downloading"), *_FINAL_STAGES)
 _REPLAY_STAGES = (*replay_stages(FETCH_CONTAINER), *_FINAL_STAGES)
