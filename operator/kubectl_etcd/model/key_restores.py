@@ -7,7 +7,9 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from etcd_operator.api.key_restore import EtcdKeyRestore
+from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.keyspace.report import parse_preview_log
+from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.model.formats import moment, table
 from kubectl_etcd.model.progress import OperationError, Progress
@@ -38,7 +40,11 @@ def _object_reference(text: str) -> str:
 
 
 def preview_progress(restore: EtcdKeyRestore) -> Progress:
-    """A failure also ends the wait, because its preview can show the cause."""
+    """A failure also ends the wait, because its preview can show the cause. Raises `OperationError` without a key."""
+    ready = find_condition(restore.status.conditions, "Ready")
+    if ready and ready.reason == RestoreReason.IDENTITY_INVALID:
+        advice = "Run the command again with --identity-secret, or name another backup with --from."
+        raise OperationError(f"{ready.message} {advice}")
     if restore.status.phase in ("AwaitingConfirmation", "Failed"):
         return Progress("The preview has ended.", done=True)
     return Progress(f"{restore.status.phase}: {restore.status.message}")

@@ -4,9 +4,12 @@ import pytest
 
 from etcd_operator.api.backup import EtcdBackup, Verification
 from etcd_operator.api.encryption import Encryption
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.backups import choose_decryption, choose_encryption, default_template
+from kubectl_etcd.model.key_restores import preview_progress
+from kubectl_etcd.model.progress import OperationError
 from kubectl_etcd.model.redaction import redact_text
 from support import schedules
 from support.backups import raw_backup
@@ -54,3 +57,12 @@ def test_schedules_with_different_encryption_are_ambiguous() -> None:
 
 def test_support_archive_has_no_private_key() -> None:
     assert redact_text(KEY_FILE) == KEY_FILE.replace(IDENTITY, "AGE-SECRET-KEY-REDACTED")
+
+
+def test_preview_does_not_wait_for_a_private_key() -> None:
+    ready = {"type": "Ready", "status": "False", "reason": "IdentityInvalid", "message": "It is encrypted."}
+    status = {"phase": "Pending", "conditions": [ready | {"lastTransitionTime": "2027-01-01T00:00:00Z"}]}
+    spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "b"}}, "keys": {"prefix": "/"}}
+    restore = EtcdKeyRestore.model_validate({"metadata": {"name": "r"}, "spec": spec, "status": status})
+    with pytest.raises(OperationError, match=r"It is encrypted\. .*--identity-secret"):
+        preview_progress(restore)
