@@ -27,6 +27,7 @@ from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
+from etcd_operator.core.continuous.windows import Base
 from etcd_operator.core.etcd.fingerprint import can_be_same_revision, fingerprint_of
 from etcd_operator.core.etcd.marks import are_conclusive
 from etcd_operator.core.helper.protocol import ErrorCode
@@ -191,11 +192,12 @@ class _FirstPass:
     async def _check_base(self, timeline: Timeline, schedules: set[str]) -> None:
         """Compare the base with the recorded writes that lead up to it.
 
-        Without marks of its own, only this shows that the base has the recorded history. One schedule must then have
-        all writes since a revision that both are known to share.
+        If the base has no marks and no recorder was connected, only this shows that it has the recorded history. One
+        schedule must then have all writes since a revision that both are known to share.
         """
         base = self._base
-        is_proven, error = are_conclusive(base.marks), None
+        is_proven = are_conclusive(base.marks) or timeline.was_recorded_during(Base.of(base), self._base_revision)
+        error = None
         for schedule in sorted(schedules):
             comparison = await _compare_with_base(self._planner, timeline, schedule)
             is_proven |= comparison.first_revision <= timeline.shared_revision(schedule) + 1
@@ -203,7 +205,7 @@ class _FirstPass:
         if not is_proven:
             message = (
                 f"Cannot show that the recorded writes continue backup {base.name}, because the segments that lead up"
-                " to it are missing or damaged. Name an earlier backup to start from."
+                " to it are missing or damaged. Name another backup to start from."
                 f" {_describe_base_point(base)}"
             )
             raise error or AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)

@@ -123,13 +123,18 @@ class Timeline:
 
         During an alarm, the next segments repeat a mark. It stands only for the first of them.
         """
-        mark, shared = self._marks[schedule]
-        end = -1
-        for span in (item.span for item in self.segments if item.schedule == schedule and item.span.mark == mark):
-            if span.first_revision > end + 1:
-                shared = max(shared, span.last_revision)
-            end = max(end, span.last_revision)
-        return shared
+        mark, earlier_revision = self._marks[schedule]
+        marked = (item.span for item in self.segments if item.schedule == schedule and item.span.mark == mark)
+        return max(earlier_revision, min((span.last_revision for span in marked), default=0))
+
+    def was_recorded_during(self, base: Base, revision: int) -> bool:
+        """Whether a recorder was connected to etcd at this revision, while the backup was taken."""
+        start_ms, end_ms = to_milliseconds(base.started_at), to_milliseconds(base.usable_from)
+        return any(
+            span.first_revision - 1 <= revision <= span.last_revision
+            for span in (stored.span for stored in self.segments)
+            if span.since_ms < end_ms and start_ms <= span.until_ms
+        )
 
     def leading_up_to(self, revision: int, schedule: str) -> list[StoredSegment]:
         """Return the schedule's segments that have this revision, and those that precede them without a gap."""

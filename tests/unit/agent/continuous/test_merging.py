@@ -7,6 +7,7 @@ import random
 import shutil
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -406,7 +407,7 @@ async def test_base_without_marks_is_not_continued_unless_it_can_be_compared(rep
     else:
         await replay.store.delete(*(names[:4] if fault == "pruned" else names[1:2]))
     message = await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
-    assert "Name an earlier backup" in message
+    assert "Name another backup" in message
     assert message.endswith("point is backup base itself, at revision 6.")
 
 
@@ -423,6 +424,28 @@ async def test_mark_that_an_alarm_has_kept_stands_only_for_its_first_segment(
         assert (await replay.fetch(7))["revision"] == 7
     else:
         await replay.store.put(names[1], b"damaged")
+        await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
+
+
+async def test_mark_that_an_alarm_has_kept_does_not_cover_a_gap(replay: Replay) -> None:
+    own, recorded = map(history_with_heartbeats, DIFFERENT_WRITES["other deletion"])
+    await own.save_base(replay.store, recorder_mark(2), safety_snapshot=True)
+    await recorded.save_segment(replay.store, 2, 2, mark=2)
+    await recorded.save_segment(replay.store, 7, recorded.write({b"later": b""}), mark=2)
+    await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
+
+
+@pytest.mark.parametrize(("seconds", "is_replayed"), [(-10, False), (0, True), (10, False)])
+async def test_base_without_marks_needs_no_earlier_segment_if_the_recorder_was_connected(
+    replay: Replay, seconds: int, is_replayed: bool
+) -> None:
+    history = history_with_heartbeats([{b"key": b""}])
+    age = datetime.now(UTC) - from_milliseconds(arrival_ms(history.revision + seconds))
+    await history.save_base(replay.store, recorder_mark(2), safety_snapshot=True, age=age)
+    await history.save_segment(replay.store, 5, history.write({b"later": b""}), mark=3)
+    if is_replayed:
+        assert (await replay.fetch(7))["revision"] == 7
+    else:
         await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
 
 
