@@ -660,13 +660,22 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
         elif find_rolled_back(_series_of(catalog, bases)):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
-        revision = ancestor.limit(catalog.reach(bases[-1]))
+        revision = ancestor.limit(_last_revision(catalog, bases))
         if revision == bases[-1].revision:
             regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
             return _point_at(catalog, (regular or bases)[-1], revision)
         suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
         return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
     return None
+
+
+def _last_revision(catalog: Catalog, bases: Sequence[BackupManifest]) -> int:
+    """Return how far the last base reaches. If no replay can start from it, that of an earlier one may pass it."""
+    last = bases[-1]
+    if Base.of(last).is_comparable_with(catalog.recording):
+        return catalog.reach(last)
+    replayed = (reach for base in bases if (reach := catalog.reach(base)) > base.revision)
+    return max((last.revision, *replayed))
 
 
 def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | None:

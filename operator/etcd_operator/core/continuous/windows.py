@@ -60,10 +60,12 @@ class Base:
         """Whether a replay can show that the later revisions belong to this backup's history."""
         if any(span.last_revision > self.revision for span in self.discarded_spans(recording)):
             return False
-        return self.has_marks or self._follows_start_of(recording)
+        return self.is_comparable_with(recording)
 
-    def _follows_start_of(self, recording: Recording) -> bool:
-        """Whether the recording began before this backup, and leads up to its revision without a gap."""
+    def is_comparable_with(self, recording: Recording) -> bool:
+        """Whether this backup has marks, or the recording began before it and leads up to it without a gap."""
+        if self.has_marks:
+            return True
         spans = (span for span in recording.of_timeline(self.timeline) if span.first_revision <= self.revision + 1)
         earlier = (span for span in spans if span.is_timed and from_milliseconds(span.since_ms) < self.usable_from)
         last = max((span.last_revision for span in earlier), default=None)

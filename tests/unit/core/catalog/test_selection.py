@@ -14,6 +14,7 @@ from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.segments import HistoryMarker
 from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, parse_result
 from etcd_operator.core.kube.timestamps import timestamp
 from support.catalogs import (
@@ -936,3 +937,13 @@ def test_keys_that_arrive_while_the_first_backup_runs_are_no_loss(keys: int) -> 
     first = backup("a1", 0, keys + 1, keys=keys, key_ages=ages)
     assert point(catalog(first)) == (name_at(0), keys + 1)
     assert point(catalog(first, backup("a1", 1, 201, keys=200, key_ages=ages))) == (name_at(1), 201)
+
+
+@pytest.mark.parametrize(("recorded_since", "base"), [(50, 60), (70, 0)])
+def test_latest_point_starts_from_an_earlier_base_if_the_last_one_cannot_be_compared(
+    recorded_since: int, base: int
+) -> None:
+    marked = backup("a1", 0, 100, marks=Marks(found=1, left=2, has_recording=True))
+    without_quorum = backup("a1", 60, 200, confirmed=False)
+    stored = catalog(marked, without_quorum, segments("a1", 101, 300, recorded_since, 90))
+    assert point(stored) == (name_at(base), 300)
