@@ -65,9 +65,6 @@ class Contents:
         # The history has no order, so any foreign backup may have been restored last.
         former_ids, source_ids = former_cluster_ids(self.history), source_cluster_ids(self.history)
         foreign_sources = source_ids - former_ids - lineage(earlier.cluster_id, earlier.history)
-        restored_ids = {fork.parent for fork in forks(self.history)} - former_ids
-        if len(restored_ids) == 1 and earlier.cluster_id not in former_ids:
-            foreign_sources -= restored_ids  # The other sources are its ancestors.
         return earlier.cluster_id in former_ids | source_ids and not foreign_sources
 
     def was_undone(self, later_history: Iterable[str]) -> bool:

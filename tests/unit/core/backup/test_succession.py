@@ -55,21 +55,6 @@ def test_unrelated_or_collapsed_backup_does_not_expire_others(changes: dict[str,
     assert compare_backups([contents(1), contents(2, **changes), contents(3)]).deficient == {"b2"}
 
 
-@pytest.mark.parametrize(
-    ("history", "is_related"),
-    [
-        ({"e2.9.e3.0/source", "e1/source"}, True),
-        ({"e2.9.e3.0/source"}, False),
-        ({"e2.9.e3.0/source", "e1/source", "f1/source"}, False),
-        ({"f1.9.e3.0/source", "e2.9.e4.0/source", "e4/replaced", "e1/source"}, False),
-        ({"e2.9.e3.0/source", "e1.9.e4.0/source", "e4/replaced"}, False),
-    ],
-    ids=["inherited", "unrelated", "other ancestor", "other restore", "replaced"],
-)
-def test_data_continues_an_ancestor_whose_child_had_no_backup(history: set[str], is_related: bool) -> None:
-    assert contents(20, cluster_id="e3", history=frozenset(history)).continues(contents(1)) is is_related
-
-
 def test_collapse_is_remembered_after_the_key_count_has_recovered() -> None:
     assert not compare_backups([contents(1), contents(2, keys=0, cluster_id="e2"), contents(3)]).held
     assert compare_backups([contents(1), contents(2, keys=0), contents(3)]).held == (contents(1),)
