@@ -322,7 +322,7 @@ async def test_pruning_keeps_what_the_remaining_base_needs(lab: Lab) -> None:
     (span,) = [span for span in (await read_recording(lab.store, SCHEDULE)).spans if span.is_timed]
     await prune(PruneTask(schedule=SCHEDULE, timeline=span.timeline, revision=base.revision), lab.store)
     (remaining,) = (await read_recording(lab.store, SCHEDULE)).spans
-    assert (remaining.first_revision, remaining.last_revision) == (base.revision, last)
+    assert (remaining.first_revision, remaining.last_revision) == (base.revision - 1, last)
     assert await lab.restore_to(Target()) == await lab.contents(last)
 
 

@@ -661,6 +661,10 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
         elif find_rolled_back(_series_of(catalog, bases)):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
         revision = ancestor.limit(_last_revision(catalog, bases))
+        if not Base.of(bases[-1]).is_comparable_with(catalog.recording):
+            point = _last_point_without_base(catalog, ancestor)
+            if point and (point.revision or 0) > revision:
+                return point
         if revision == bases[-1].revision:
             regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
             return _point_at(catalog, (regular or bases)[-1], revision)
@@ -707,8 +711,10 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
         if ancestor.limit(recorded) > reached and not is_unwritten:
             if not has_point:
                 return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
-            cause = "Cannot restore the latest revision, because segments before it are missing or invalid."
-            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause)
+            cause = "segments before it are missing or invalid"
+            if not Base.of(point.base).is_comparable_with(recording):
+                cause = f"backup {point.base.name} cannot be compared with the writes that were recorded after it"
+            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore the latest revision, because {cause}.")
         if has_point:
             break
     return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)

@@ -22,7 +22,7 @@ class Base:
         revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
         started_at, completed_at: Rounded down to a whole second.
         losses: The lost revisions that are known without the recording's markers.
-        has_marks: See `core.etcd.marks.are_conclusive`.
+        has_conclusive_marks: See `core.etcd.marks.are_conclusive`.
     """
 
     name: str
@@ -32,7 +32,7 @@ class Base:
     started_at: datetime
     completed_at: datetime
     losses: tuple[LostRevision, ...] = ()
-    has_marks: bool = True
+    has_conclusive_marks: bool = True
 
     @classmethod
     def of(cls, manifest: BackupManifest) -> Self:
@@ -44,7 +44,7 @@ class Base:
             started_at=parse_timestamp(manifest.started_at),
             completed_at=parse_timestamp(manifest.completed_at),
             losses=tuple(lost_revisions(manifest.history)),
-            has_marks=are_conclusive(manifest.marks),
+            has_conclusive_marks=are_conclusive(manifest.marks),
         )
 
     @property
@@ -64,9 +64,9 @@ class Base:
 
     def is_comparable_with(self, recording: Recording) -> bool:
         """Whether this backup has marks, or the recording began before it and leads up to it without a gap."""
-        if self.has_marks:
+        if self.has_conclusive_marks:
             return True
-        spans = (span for span in recording.of_timeline(self.timeline) if span.first_revision <= self.revision + 1)
+        spans = recording.of_timeline(self.timeline)
         earlier = (span for span in spans if span.is_timed and from_milliseconds(span.since_ms) < self.usable_from)
         last = max((span.last_revision for span in earlier), default=None)
         return last is not None and Recording(spans=recording.spans).reach(self.timeline, last) >= self.revision

@@ -15,6 +15,7 @@ import pytest
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous.merging import MergeTarget
+from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.agent.continuous.timeline import locate
 from etcd_operator.agent.restore import stage
 from etcd_operator.agent.restore.fetch import fetch
@@ -24,7 +25,9 @@ from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.api.cluster.spec import SUPPORTED_MINORS
 from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.backup.restore_history import Fork, Origin
+from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.segments import HistoryMarker, from_milliseconds
+from etcd_operator.core.continuous.windows import Base
 from etcd_operator.core.etcd.marks import mark_lease_ids
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.protobuf import decode_fields, encode_fields
@@ -447,6 +450,17 @@ async def test_base_without_marks_needs_no_earlier_segment_if_the_recorder_was_c
         assert (await replay.fetch(7))["revision"] == 7
     else:
         await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
+
+
+async def test_pruning_keeps_the_segments_that_lead_up_to_a_base_without_marks(replay: Replay) -> None:
+    history = history_with_heartbeats([{b"key": b""}])
+    base = await history.save_base(replay.store, recorder_mark(3), safety_snapshot=True)
+    for revision in range(2, history.write({b"later": b""}) + 1):
+        await history.save_segment(replay.store, revision, revision, mark=revision, is_timed=revision <= 3)
+    await prune(PruneTask(schedule="auto", timeline=TIMELINE, revision=6), replay.store)
+    recording = await read_recording(replay.store, "auto")
+    assert (recording.spans[0].first_revision, Base.of(base).reach(recording)) == (3, 7)
+    assert (await replay.fetch(7))["revision"] == 7
 
 
 async def test_comparison_of_a_base_without_marks_is_retried_after_an_error_of_the_store(replay: Replay) -> None:

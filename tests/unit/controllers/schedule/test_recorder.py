@@ -297,14 +297,6 @@ def test_segments_are_pruned_only_up_to_the_oldest_remaining_base() -> None:
     assert pruned_before(with_backup(accepted, 0, has_released_segments=True), 2) == [None]
 
 
-@pytest.mark.parametrize("marks", [None, Marks(found=1, has_recording=True), Marks(found=1, left=2)])
-def test_segments_that_lead_up_to_a_base_without_marks_are_not_pruned(marks: Marks | None) -> None:
-    observed = recorded(3)
-    observed = with_backup(observed, 1, contents=replace(observed.backups[1].contents, marks=marks))
-    assert pruned_before(observed, 0) == ["100"]
-    assert pruned_before(with_backup(observed, 0, revision=110), 0) == [None]
-
-
 def test_extra_base_follows_a_base_without_marks_from_before_the_recording() -> None:
     observed = recorded(1)
     recording = observed.recorder.recording

@@ -947,3 +947,23 @@ def test_latest_point_starts_from_an_earlier_base_if_the_last_one_cannot_be_comp
     without_quorum = backup("a1", 60, 200, confirmed=False)
     stored = catalog(marked, without_quorum, segments("a1", 101, 300, recorded_since, 90))
     assert point(stored) == (name_at(base), 300)
+
+
+def test_latest_point_does_not_pass_a_base_with_writes_that_were_recorded_before_it() -> None:
+    """The volumes may have been rolled back. Only a replay from the last base can show that."""
+    marked = backup("a1", 0, 100, marks=Marks(found=1, left=2, has_recording=True))
+    caught_up = replace(segments("a1", 101, 250, 0, 0), since_ms=0, until_ms=0)
+    stored = catalog(marked, backup("a1", 60, 200), caught_up, segments("a1", 251, 300, 20, 50))
+    assert point(stored) == (name_at(60), 300)
+
+
+def test_latest_point_crosses_the_fork_if_the_only_later_base_cannot_be_compared() -> None:
+    history = (*forked("a1", 100, "c1", 30), *started("c1", 100, 1000))
+    child = (backup("c1", 31, 1010, history=history), segments("c1", 1001, 1100, 40, 50))
+    assert point(catalog(backup("a1", 0, 100), *child, *markers(history))) == (name_at(0), 1100)
+
+
+def test_refusal_names_a_base_that_cannot_be_compared() -> None:
+    result = select(catalog(backup("a1", 60, 200), segments("a1", 201, 300, 70, 90)), query(), NOW)
+    assert isinstance(result, Failed)
+    assert f"backup {name_at(60)} cannot be compared" in result.message

@@ -51,7 +51,10 @@ def base(revision: int, seconds: int, latest: int = 0, timeline: str = "ns.a") -
 )
 def test_base_without_marks_is_continued_only_by_an_earlier_recording(earlier: list[Span], reach: int) -> None:
     stored = recording(*earlier, span(11, 20, 200, 300))
-    assert (base(10, 100).reach(stored), replace(base(10, 100), has_marks=False).reach(stored)) == (20, reach)
+    assert (base(10, 100).reach(stored), replace(base(10, 100), has_conclusive_marks=False).reach(stored)) == (
+        20,
+        reach,
+    )
 
 
 def periods(bases: list[Base], stored: Recording) -> list[tuple[float, float]]:

@@ -18,7 +18,6 @@ from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_access import backup_settings_problems
-from etcd_operator.core.etcd.marks import are_conclusive
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
 from etcd_operator.core.problem import Problem, sentences
@@ -109,12 +108,8 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
         return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = [item for item in bases if item.name in references and item.revision < record.revision]
-    oldest = min((item for item in bases if item not in outlived), key=lambda item: item.revision, default=None)
-    if oldest and are_conclusive(oldest.contents.marks):
-        first_needed = oldest.revision
-    elif oldest and record.revision < oldest.revision:
-        first_needed = record.revision  # A replay from a base without marks needs the segments that lead up to it.
-    else:
+    first_needed = min((item.revision for item in bases if item not in outlived), default=None)
+    if first_needed is None:
         return delete_backup(record)
     body = {"metadata": {"annotations": {PRUNE_SEGMENTS: str(first_needed)}}}
     releases = (

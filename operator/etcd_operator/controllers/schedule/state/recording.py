@@ -83,7 +83,7 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
         started_at=backup.taken_at,
         completed_at=backup.completed_at or backup.created_at,
         losses=tuple(lost_revisions(backup.contents.history)),
-        has_marks=are_conclusive(backup.contents.marks),
+        has_conclusive_marks=are_conclusive(backup.contents.marks),
     )
 
 
