@@ -36,6 +36,7 @@ from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.scheduled_names import scheduled_name
 from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, scratch_containers
 from etcd_operator.core.catalog.selection import Query
@@ -43,6 +44,7 @@ from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderTask, ReplayTestTask
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, SCRATCH_ADDRESS, SCRATCH_SNAPSHOT, SCRATCH_TLS
 from integration.etcd_processes import LocalEtcd, etcd_program, free_ports, local_etcd
@@ -149,8 +151,10 @@ class Lab:
         clock: Callable[[], float] = time.time,
         connect: Callable[[], BackupStore] | None = None,
         history: tuple[str, ...] = (),
+        *,
+        waits: bool = True,
     ) -> AsyncIterator[Recorder]:
-        """Run a recorder, and wait until it has caught up."""
+        """Run a recorder. With `waits`, first wait until it has caught up."""
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
@@ -167,7 +171,8 @@ class Lab:
             return running.report().idle is not None
 
         async with _running(running.run()):
-            await until(is_current)
+            if waits:
+                await until(is_current)
             yield running
 
     async def wait_until_stored(self, revision: int = 0) -> int:
@@ -179,6 +184,10 @@ class Lab:
 
         await until(is_stored)
         return revision
+
+    async def stored_lost_revisions(self) -> list[int]:
+        recording = await read_recording(self.store, SCHEDULE)
+        return [lost.revision for lost in lost_revisions(marker.entry for marker in recording.history)]
 
     async def back_up(self, schedule: str = SCHEDULE, last_mark: int = 0) -> BackupManifest:
         self.backup_count += 1
@@ -218,7 +227,9 @@ class Lab:
             contents = await self.contents(endpoint=endpoint)
         # If the base has the revision, the result is its manifest, which has only bounds.
         assert result["revision"] <= contents[0] <= result["latest_revision"]
-        assert result["revision"] < contents[0] or result["keys"] == len(contents[1])
+        assert result["revision"] < contents[0] or result["keys"] == sum(
+            not is_mark_key(key) for key, *_ in contents[1]
+        )
         return contents
 
     @contextlib.asynccontextmanager

@@ -30,7 +30,7 @@ class _MarkedEtcd(nullcontext["_MarkedEtcd"]):
     def __init__(self) -> None:
         super().__init__(self)
 
-    async def advance_mark(self, *_: object) -> Marks:
+    async def advance_mark(self, *_: object, **__: object) -> Marks:
         return Marks(expected=888_000_000, found=888_014_400, left=888_014_400)
 
     async def read_mark(self, *_: object) -> int:

@@ -83,7 +83,7 @@ class KeyAgesStatus(ApiModel):
 
 
 class MarksStatus(ApiModel):
-    """Marks in etcd. A mark is the TTL of a lease without keys, and only a rollback of the volumes lowers it."""
+    """Marks in etcd. A mark is a counter that a rollback of the volumes lowers."""
 
     expected: int = 0
     """Mark that etcd had after the schedule's previous backup, or 0 without a schedule."""

@@ -36,7 +36,7 @@ from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import Marks, mark_lease_ids
+from etcd_operator.core.etcd.marks import Marks, mark_names
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
@@ -398,7 +398,7 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     async with lab.recording():
         await record_abandoned_history(lab)
     await lab.roll_back_volume()
-    (free_id, *_) = set(mark_lease_ids("recorder", SCHEDULE)) - set(await lab.etcd.client.lease_ids(lab.endpoint))
+    (free_id, *_) = set(mark_names("recorder", SCHEDULE).lease_ids) - set(await lab.etcd.client.lease_ids(lab.endpoint))
     forged = rpc.LeaseGrantRequest(ID=free_id, TTL=9 * 10**9)
     await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from all but the replay.
     for number in range(5):
@@ -409,11 +409,6 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     async with lab.recording():
         await lab.wait_until_stored()
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
-
-
-async def stored_lost_revisions(lab: Lab) -> list[int]:
-    recording = await read_recording(lab.store, SCHEDULE)
-    return [lost.revision for lost in lost_revisions(marker.entry for marker in recording.history)]
 
 
 async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
@@ -427,7 +422,7 @@ async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
             return bool(recorder.report().lost_revisions)
 
         await until(has_noticed)
-    assert await stored_lost_revisions(lab) == [recorded]
+    assert await lab.stored_lost_revisions() == [recorded]
 
     for number in range(5):
         await lab.put(b"new-%d" % number)
@@ -447,7 +442,10 @@ async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: 
     async with lab.recording():
         await lab.wait_until_stored()
     recording = await read_recording(lab.store, SCHEDULE)
-    assert (recording.reach(recording.spans[0].timeline, 1), await stored_lost_revisions(lab)) == (recorded, [recorded])
+    assert (recording.reach(recording.spans[0].timeline, 1), await lab.stored_lost_revisions()) == (
+        recorded,
+        [recorded],
+    )
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -466,7 +464,10 @@ async def test_new_recorder_notices_a_rollback_with_the_same_last_write(lab: Lab
     async with lab.recording():
         await lab.wait_until_stored(await lab.put(b"last"))
     recording = await read_recording(lab.store, SCHEDULE)
-    assert (recording.reach(recording.spans[0].timeline, 1), await stored_lost_revisions(lab)) == (recorded, [recorded])
+    assert (recording.reach(recording.spans[0].timeline, 1), await lab.stored_lost_revisions()) == (
+        recorded,
+        [recorded],
+    )
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -515,7 +516,7 @@ async def test_recorder_does_not_continue_a_lost_backup_with_the_same_last_write
         await lab.wait_until_stored(await lab.put(b"last"))
     recording = await read_recording(lab.store, SCHEDULE)
     assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
-    assert await stored_lost_revisions(lab) == [base.revision]
+    assert await lab.stored_lost_revisions() == [base.revision]
 
 
 @pytest.mark.parametrize("is_old", [False, True])
@@ -529,7 +530,7 @@ async def test_new_recording_does_not_continue_a_lost_backup(lab: Lab, is_old: b
         await lab.put(key)
 
     async def has_noticed() -> bool:
-        return bool(await stored_lost_revisions(lab))
+        return bool(await lab.stored_lost_revisions())
 
     async def pass_lost_revision() -> None:
         await until(has_noticed)
@@ -542,7 +543,7 @@ async def test_new_recording_does_not_continue_a_lost_backup(lab: Lab, is_old: b
         await lab.wait_until_stored()
     recording = await read_recording(lab.store, SCHEDULE)
     assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
-    assert await stored_lost_revisions(lab) == [base.revision]
+    assert await lab.stored_lost_revisions() == [base.revision]
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -551,7 +552,7 @@ async def test_new_recording_does_not_continue_a_lost_backup(lab: Lab, is_old: b
 async def test_replay_does_not_join_a_base_without_marks_to_another_history(
     lab: Lab, lost: str, difference: str
 ) -> None:
-    async def fail(*_: object) -> None:
+    async def fail(*_: object, **__: object) -> None:
         return None
 
     async def write(first_key: bytes) -> int:
@@ -599,28 +600,8 @@ async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(la
                     await asyncio.sleep(0.1)
                 assert not second.report().problem
         await lab.wait_until_stored()
-    assert await stored_lost_revisions(lab) == []
+    assert await lab.stored_lost_revisions() == []
     assert len(await lab.etcd.client.lease_ids(lab.endpoint)) == 2
-
-
-async def test_pods_with_different_clocks_never_lower_the_mark(lab: Lab) -> None:
-    lease_ids = mark_lease_ids("recorder", SCHEDULE)
-    async with HistoryReader(lab.endpoint) as reader:
-
-        async def advance(delay_seconds: float, now_seconds: float) -> int:
-            await asyncio.sleep(delay_seconds)
-            return (await reader.advance_mark(lease_ids, 0, now_seconds)).left
-
-        for step in range(100):
-            now_seconds = 1_800_000_000 + 10 * step
-            left = await asyncio.gather(advance(0, now_seconds + 5), advance(step / 10_000, now_seconds))
-            assert 0 < min(left) <= max(left) == await reader.read_mark(lease_ids)
-
-
-async def test_backup_leaves_no_mark_after_a_client_has_granted_the_highest_one(lab: Lab) -> None:
-    forged = rpc.LeaseGrantRequest(ID=mark_lease_ids("backup", SCHEDULE)[0], TTL=9 * 10**9)
-    await lab.call(rpc.LeaseStub, "LeaseGrant", forged)
-    assert (await lab.back_up()).marks == Marks(found=forged.TTL, has_recording=False)
 
 
 async def test_recorder_leaves_no_mark_if_etcd_has_lost_the_last_one(lab: Lab) -> None:
@@ -629,26 +610,7 @@ async def test_recorder_leaves_no_mark_if_etcd_has_lost_the_last_one(lab: Lab) -
         for lease_id in await lab.etcd.client.lease_ids(lab.endpoint):
             await lab.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id))
         await lab.wait_until_stored(await lab.put(b"later"))
-    assert await stored_lost_revisions(lab) == [recorded]
-
-
-@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
-async def test_full_etcd_is_backed_up_and_recorded_without_new_marks(lab: Lab) -> None:
-    async with lab.recording():
-        for key in (b"first", b"second"):
-            await lab.wait_until_stored(await lab.put(key))
-            before = await lab.back_up()
-        await lab.call(rpc.MaintenanceStub, "Alarm", rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE"))
-        await lab.delete(b"first")
-        await lab.wait_until_stored()
-    assert before.marks is not None
-    last = before.marks.left
-    for _ in range(2):
-        assert (await lab.back_up(last_mark=last)).marks == Marks(expected=last, found=last, has_recording=True)
-    async with lab.recording():
-        await lab.delete(b"second")
-        await lab.wait_until_stored()
-    assert await stored_lost_revisions(lab) == []
+    assert await lab.stored_lost_revisions() == [recorded]
 
 
 async def test_new_recorder_notices_a_rollback_after_which_another_key_was_deleted(lab: Lab) -> None:
@@ -662,7 +624,7 @@ async def test_new_recorder_notices_a_rollback_after_which_another_key_was_delet
     await lab.put(b"new")
     async with lab.recording():
         await lab.wait_until_stored()
-    assert await stored_lost_revisions(lab) == [recorded]
+    assert await lab.stored_lost_revisions() == [recorded]
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -684,7 +646,7 @@ async def test_recording_continues_after_a_compaction_at_a_deletion(lab: Lab, en
     last = await lab.put(b"after")
     async with lab.recording():
         await lab.wait_until_stored()
-    assert await stored_lost_revisions(lab) == []
+    assert await lab.stored_lost_revisions() == []
     assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
@@ -697,7 +659,7 @@ async def test_new_recorder_takes_no_compaction_for_a_rollback(lab: Lab) -> None
             recorded = await lab.wait_until_stored()
         await lab.compact(recorded)
         await lab.write_randomly(source, 5)
-    assert await stored_lost_revisions(lab) == []
+    assert await lab.stored_lost_revisions() == []
 
 
 async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -715,7 +677,7 @@ async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatc
         await lab.wait_until_stored()
     recording = await read_recording(lab.store, SCHEDULE)
     assert recording.reach(recording.spans[0].timeline, 1) == recorded
-    assert await stored_lost_revisions(lab) == [recorded]
+    assert await lab.stored_lost_revisions() == [recorded]
 
 
 def nested(operation: rpc.RequestOp) -> rpc.RequestOp:

@@ -29,7 +29,7 @@ from etcd_operator.controllers.cluster.state.records.cluster import read_cluster
 from etcd_operator.controllers.cluster.state.records.volumes import unreadable_keys
 from etcd_operator.core.apiserver.served_data import ServedData, is_record
 from etcd_operator.core.backup.restore_history import forks, sites
-from etcd_operator.core.etcd.marks import mark_lease_ids, next_mark
+from etcd_operator.core.etcd.marks import mark_names, next_mark
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Claim, KubeObject, Workload
 from kubectl_etcd.cluster.objects import Resource
@@ -219,8 +219,9 @@ async def test_segments_are_found_and_decoded(release: Path) -> None:
 async def test_marks_in_the_store_and_in_etcd_are_found(release: Path) -> None:
     recording = await read_recording(Folder(release / "store"), freeze.SCHEDULE)
     assert recording.last_mark(freeze.SPAN.timeline) == freeze.SPAN.mark == next_mark(0, 1_800_000_001)
-    assert mark_lease_ids("backup", freeze.SCHEDULE)[0] == 3816646551981367233
-    assert mark_lease_ids("recorder", freeze.SCHEDULE)[0] == 1722927947285895936
+    assert mark_names("backup", "auto").key == b"~externaletcd.io:mark:backup:auto"
+    assert mark_names("backup", freeze.SCHEDULE).lease_ids[0] == 3816646551981367233
+    assert mark_names("recorder", freeze.SCHEDULE).lease_ids[0] == 1722927947285895936
 
 
 def test_record_on_a_control_plane_node(release: Path) -> None:

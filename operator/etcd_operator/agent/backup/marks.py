@@ -18,7 +18,7 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import timeline_of_backup
 from etcd_operator.core.continuous.segments import Recording, cluster_id_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import Marks, mark_lease_ids
+from etcd_operator.core.etcd.marks import Marks, mark_names
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
@@ -28,13 +28,15 @@ MARK_ATTEMPTS: Final = 3
 COMPARISON_TIMEOUT_SECONDS: Final = 60.0
 
 
-async def advance_mark(connect: Callable[[], HistoryReader], backup: str, expected: int) -> Marks | None:
+async def advance_mark(
+    connect: Callable[[], HistoryReader], backup: str, expected: int, *, has_keys: bool
+) -> Marks | None:
     """Leave a mark for the open snapshot of the backup with this name. Return None if etcd keeps failing."""
-    lease_ids = mark_lease_ids("backup", parse_schedule_name(backup))
+    names = mark_names("backup", parse_schedule_name(backup))
     for _ in range(MARK_ATTEMPTS):
         try:
             async with connect() as reader:
-                return await reader.advance_mark(lease_ids, expected, time.time())
+                return await reader.advance_mark(names, expected, time.time(), has_seen_keys=has_keys)
         except EtcdError as error:
             print(f"Cannot leave a mark in etcd: {error!r}", flush=True)
     return None
@@ -80,7 +82,7 @@ async def read_other_recordings(
     return {
         schedule: await read_recording(store, schedule)
         for schedule in sorted(others)
-        if schedule in with_backups or await reader.read_mark(mark_lease_ids("recorder", schedule))
+        if schedule in with_backups or await reader.read_mark(mark_names("recorder", schedule))
     }
 
 
@@ -91,7 +93,7 @@ async def find_lost_recordings(
     losses = []
     for schedule, recording in recordings.items():
         # The mark is read after the listing, because a running recorder advances both.
-        if await reader.read_mark(mark_lease_ids("recorder", schedule)) >= recording.last_mark(timeline):
+        if await reader.read_mark(mark_names("recorder", schedule)) >= recording.last_mark(timeline):
             continue
         cluster_id, _ = await reader.head()
         if hex_id(cluster_id) != cluster_id_of(timeline):

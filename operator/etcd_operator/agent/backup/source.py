@@ -23,6 +23,7 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe, Page
 from etcd_operator.core.helper.protocol import ErrorCode
 
@@ -150,7 +151,9 @@ async def _sample_key_ages(pages: AsyncIterator[Page]) -> KeyAges:
     """Read until the sample is full. Keys with a lease do not count, so they cannot hide the others."""
     create_revisions: list[int] = []
     async for page in pages:
-        create_revisions.extend(pair.create_revision for pair in page.pairs if not pair.lease)
+        create_revisions.extend(
+            pair.create_revision for pair in page.pairs if not pair.lease and not is_mark_key(pair.key)
+        )
         if len(create_revisions) > SAMPLE_KEYS:
             return KeyAges.of(create_revisions, sampled=True)
     return KeyAges.of(create_revisions)

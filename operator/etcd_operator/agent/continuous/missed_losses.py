@@ -18,7 +18,7 @@ from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import find_last_before_losses
 from etcd_operator.core.continuous.segments import Recording, cluster_id_of, namespace_of
-from etcd_operator.core.etcd.marks import mark_lease_ids
+from etcd_operator.core.etcd.marks import mark_names
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
 #: Allows for the store's clock, and for a backup's data, which is written before its manifest.
@@ -54,7 +54,7 @@ async def find_lost_base(
     known = find_last_before_losses(catalog)
     _, revision = await reader.head()
     for base in sorted(missed, key=lambda base: base.revision, reverse=True):
-        mark = await reader.read_mark(mark_lease_ids("backup", parse_schedule_name(base.name)))
+        mark = await reader.read_mark(mark_names("backup", parse_schedule_name(base.name)))
         if base.name in known or revision < base.revision or (base.marks and mark < base.marks.newest):
             time = parse_timestamp(base.started_at)
             return LostRevision(cluster_id=base.cluster_id, revision=base.revision, time=time)

@@ -59,12 +59,12 @@ from etcd_operator.core.continuous.segments import (
     timeline_of,
 )
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import mark_lease_ids
+from etcd_operator.core.etcd.marks import mark_names
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 
 CONFIRM_SECONDS: Final = 1.0
-#: The least time between two batches of revisions. Each costs three Raft entries: a list of the roles, and a new mark.
+#: The least time between two batches of revisions. Each costs up to three Raft entries for the roles and a mark.
 BATCH_SECONDS: Final = 0.25
 RETRY_SECONDS: Final = 1.0
 STORE_RETRY_SECONDS: Final = 5.0
@@ -87,6 +87,7 @@ _CLOCK_PROBLEM: Final = (
     "The clock of the recorder's node was set back. Until it has caught up, new writes can be restored only by"
     " revision. Check the node's time synchronization."
 )
+_ALARM_CAUSE: Final = "it has an alarm, such as NOSPACE. Recording resumes when the alarm has ended"
 
 
 class _BacklogError(Exception):
@@ -131,7 +132,7 @@ class Recorder:
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
-        self._mark_ids = mark_lease_ids("recorder", task.schedule)
+        self._mark_names = mark_names("recorder", task.schedule)
         #: The history entries of the recorded revisions that etcd has lost.
         self._lost_entries: set[str] = set()
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
@@ -215,8 +216,10 @@ class Recorder:
 
     async def _resume(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter for a new connection, with a gap after writes that etcd has lost."""
-        mark = await reader.read_mark(self._mark_ids)
+        mark = await reader.read_mark(self._mark_names)
         cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
+        if await reader.has_alarm():  # `_leave_mark` would fail too, but only after the store was listed.
+            raise EtcdError(ErrorKind.OTHER, _ALARM_CAUSE)
         if lost := await self._find_missed_loss(reader, cutter):
             self._skip_to(lost.revision)
             self._store_loss(lost)
@@ -317,7 +320,7 @@ class Recorder:
     async def _follow(
         self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
     ) -> None:
-        owners, batch_due = OwnerRoles(), 0.0
+        owners, batch_due, marked_revision = OwnerRoles(), 0.0, 0
         try:
             async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
                 async for change in changes:
@@ -326,8 +329,10 @@ class Recorder:
                     if owners.revision < change.revision:
                         await asyncio.sleep(batch_due - time.monotonic())
                         owners = await reader.owners(cluster_id)
-                        await self._leave_mark(reader, cutter)
                         batch_due = time.monotonic() + BATCH_SECONDS
+                    if marked_revision < change.revision and not change.is_mark:  # A mark must not cause another.
+                        await self._leave_mark(reader, cutter, has_seen_keys=True)
+                        marked_revision = owners.revision
                     cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls, owners=owners))
                     has_advanced.set()
                     if self._is_backlog_full():
@@ -337,14 +342,19 @@ class Recorder:
                 self._skip_to(head[1])
             raise
 
-    async def _leave_mark(self, reader: HistoryReader, cutter: Cutter) -> None:
-        """Leave a mark that stands for all revisions so far. Raises `EtcdError`."""
+    async def _leave_mark(self, reader: HistoryReader, cutter: Cutter, *, has_seen_keys: bool = False) -> None:
+        """Leave a mark that stands for all revisions so far. Raises `EtcdError` or `StoreError`.
+
+        No write is recorded without a mark, because nothing could show later that etcd still has it.
+        """
         if any(marker.entry in self._lost_entries for marker in self._unstored_history):
-            return  # Until the loss is stored, the old mark is its only proof.
-        marks = await reader.advance_mark(self._mark_ids, cutter.mark, self._clock())
+            await self._upload_history()  # Until the loss is stored, the old mark is its only proof.
+        marks = await reader.advance_mark(self._mark_names, cutter.mark, self._clock(), has_seen_keys=has_seen_keys)
         if marks.is_missing:  # gRPC can reconnect unnoticed, for example while this process is frozen.
             raise EtcdError(ErrorKind.UNAVAILABLE, "the watch no longer follows the cluster")
-        cutter.mark = marks.left or marks.found
+        if not marks.left:
+            raise EtcdError(ErrorKind.OTHER, _ALARM_CAUSE)
+        cutter.mark = marks.left
 
     def _check_continuity(self, cutter: Cutter, change: Change) -> None:
         """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""
@@ -416,10 +426,7 @@ class Recorder:
 
     async def _upload_pending(self) -> None:
         """Store the history, and then the segments in order, so that a crash leaves no gap. Raises `StoreError`."""
-        while self._unstored_history:
-            marker = self._unstored_history[0]
-            await self._put(marker.name, b"")
-            self._unstored_history = [other for other in self._unstored_history if other != marker]
+        await self._upload_history()
         while self._pending:
             segment, content = self._pending[0].segment, self._pending[0].content
             await self._put(segment.name, content)
@@ -427,6 +434,12 @@ class Recorder:
             self._pending.popleft()
             self._recording = self._recording.with_spans([segment.span])
             self._recent_spans.append(segment.span)
+
+    async def _upload_history(self) -> None:
+        while self._unstored_history:
+            marker = self._unstored_history[0]
+            await self._put(marker.name, b"")
+            self._unstored_history = [other for other in self._unstored_history if other != marker]
 
     async def _put(self, file: str, content: bytes) -> None:
         self._upload_started_ms = self._now_ms()

@@ -34,7 +34,7 @@ from etcd_operator.core.continuous.segments import (
     to_milliseconds,
 )
 from etcd_operator.core.continuous.windows import Base
-from etcd_operator.core.etcd.marks import mark_lease_ids
+from etcd_operator.core.etcd.marks import MarkNames, mark_names
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -42,8 +42,8 @@ from etcd_operator.core.kube.timestamps import timestamp
 MAX_CONCURRENT_DOWNLOADS: Final = 4
 _MARKER_TIMEOUT_SECONDS: Final = 20.0
 
-#: Returns the mark that a base has with one of these lease IDs, or 0.
-ReadMark = Callable[[Sequence[int]], int]
+#: Returns the mark that a base has under these names, or 0.
+ReadMark = Callable[[MarkNames], int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,21 +107,22 @@ class Timeline:
         segments: list[StoredSegment] = []
         marks: dict[str, _BaseMark] = {}
         for schedule in await recording_schedules(store):
-            # Only a later mark proves that the base has a segment's writes, because none is left during an alarm.
-            mark = await asyncio.to_thread(read_mark, mark_lease_ids("recorder", schedule)) if read_mark else math.inf
+            # Only a later mark proves that the base has all revisions of a segment. See `shared_revision`.
+            mark = await asyncio.to_thread(read_mark, mark_names("recorder", schedule)) if read_mark else math.inf
             earlier_revision = 0
             async for page in scan_segments(store, schedule, timeline):
                 needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)
                 segments += (StoredSegment(schedule, item) for item in needed)
-                earlier = (item.span.last_revision for item in page if item.span.mark < mark)
-                earlier_revision = max((earlier_revision, *earlier))
+                ends = (item.span.last_revision for item in page if item.span.mark < mark)
+                # After a loss of the key with the marks, later segments can have lower ones.
+                earlier_revision = max((earlier_revision, *(end for end in ends if end <= revision)))
             marks[schedule] = _BaseMark(mark, earlier_revision)
         return cls(store, segments, marks)
 
     def shared_revision(self, schedule: str) -> int:
         """Return the last of the schedule's revisions that the base is known to have, or 0.
 
-        During an alarm, the next segments repeat a mark. It stands only for the first of them.
+        Segments that have only the marks of others repeat a mark. It stands only for the first of them.
         """
         mark, earlier_revision = self._marks[schedule]
         marked = (item.span for item in self.segments if item.schedule == schedule and item.span.mark == mark)

@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from dataclasses import dataclass, replace
-from typing import Any, Final, Self
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NamedTuple, Self
 
 import grpc.aio
 from aetcd import rpc
@@ -13,10 +13,18 @@ from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.clients.etcd.limits import parse_response
 from etcd_operator.clients.etcd.messages import RoleList
 from etcd_operator.core.continuous.owners import OwnerRoles
-from etcd_operator.core.etcd.auth import decode_owner_role
+from etcd_operator.core.etcd.auth import Access, Permission, decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
-from etcd_operator.core.etcd.marks import Marks, next_mark
+from etcd_operator.core.etcd.marks import (
+    KEY_PREFIX,
+    MAX_LEASE_MARK,
+    MarkNames,
+    Marks,
+    is_mark_key,
+    next_mark,
+    parse_key_mark,
+)
 from etcd_operator.core.etcd.model import Endpoint
 
 #: etcd splits a watch response at its `max-request-bytes`, which users can raise.
@@ -38,6 +46,7 @@ class Change:
         events: The events in their order, as a serialized WatchResponse.
         lease_ids: The leases that its puts attach keys to.
         fingerprint, previous_fingerprint: Those of this revision and the one before it. See `core.etcd.fingerprint`.
+        is_mark: It only leaves a mark in a key.
     """
 
     revision: int
@@ -45,6 +54,12 @@ class Change:
     lease_ids: tuple[int, ...]
     fingerprint: int = 0
     previous_fingerprint: int = 0
+    is_mark: bool = field(default=False, compare=False)
+
+
+class _KeyMark(NamedTuple):
+    mark: int = 0
+    mod_revision: int = 0
 
 
 @contextmanager
@@ -62,6 +77,9 @@ class HistoryReader:
         self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
         self._keys = rpc.KVStub(self._channel)
         self._leases = rpc.LeaseStub(self._channel)
+        self._is_auth_enabled: bool | None = None
+        #: By key, the revision of the last mark that this connection has left there.
+        self._put_revisions: dict[bytes, int] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -107,29 +125,97 @@ class HistoryReader:
             request = rpc.LeaseTimeToLiveRequest(ID=lease_id)
             return int((await self._leases.LeaseTimeToLive(request, timeout=_TIMEOUT_SECONDS)).grantedTTL)
 
-    async def read_mark(self, lease_ids: Sequence[int]) -> int:
-        """Return the newest mark with one of these IDs, or 0. This needs a leader. See `core.etcd.marks`."""
+    async def has_alarm(self) -> bool:
+        with _etcd_errors():
+            request = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
+            return bool((await rpc.MaintenanceStub(self._channel).Alarm(request, timeout=_TIMEOUT_SECONDS)).alarms)
+
+    async def read_mark(self, names: MarkNames) -> int:
+        """Return the owner's newest mark, or 0. This needs a leader. See `core.etcd.marks`."""
+        if mark := (await self._read_key(names.key)).mark:
+            return mark
         # The leases cannot be read at one moment, and a busy recorder rotates them. One pass could miss all.
-        passes = [await asyncio.gather(*map(self.granted_ttl, lease_ids)) for _ in range(2)]
+        passes = [await asyncio.gather(*map(self.granted_ttl, names.lease_ids)) for _ in range(2)]
         return max(map(max, passes))
 
-    async def advance_mark(self, lease_ids: Sequence[int], expected: int, now_seconds: float) -> Marks:
+    async def advance_mark(
+        self, names: MarkNames, expected: int, now_seconds: float, *, has_seen_keys: bool = False
+    ) -> Marks:
         """Leave a mark that stands for all writes so far, unless etcd has an alarm or has lost the `expected` one.
 
         A new mark would hide that loss from the next caller, if this one then failed.
+
+        Args:
+            has_seen_keys: The caller saves some keys. Otherwise, an etcd without keys keeps its revision, because two
+                empty backups with different revisions indicate keys that were written and deleted in between.
         """
-        ttls = await asyncio.gather(*map(self.granted_ttl, lease_ids))
-        marks = Marks(expected=expected, found=max(ttls))
-        mark = next_mark(marks.found, now_seconds)
-        if marks.is_missing or mark <= marks.found:  # Only a client can have granted the highest mark.
+        stored = await self._read_key(names.key)
+        key_mark = stored.mark or await self._read_deleted_mark(names.key)
+        ttls = [0] if key_mark else await asyncio.gather(*map(self.granted_ttl, names.lease_ids))
+        marks = Marks(expected=expected, found=max(key_mark, *ttls))
+        if marks.is_missing:
             return marks
-        # Two pods can do this at once. Neither revokes the newest mark, unless it stalls while the other leaves two.
-        newest = ttls.index(marks.found)
+        can_use_lease = marks.found < MAX_LEASE_MARK
+        needs_key = not can_use_lease or await self._has_authentication()
+        if needs_key and (has_seen_keys or await self._has_other_keys()):
+            mark = next_mark(marks.found, now_seconds, is_key=True)
+            return replace(marks, left=await self._put_mark(names.key, mark, stored.mod_revision))
+        if can_use_lease:
+            return replace(marks, left=await self._rotate(names.lease_ids, ttls, next_mark(marks.found, now_seconds)))
+        return replace(marks, left=marks.found)
+
+    async def _has_authentication(self) -> bool:
+        """One request for each connection is enough, because the members restart after access control is enabled."""
+        if self._is_auth_enabled is None:
+            with _etcd_errors():
+                status = await rpc.AuthStub(self._channel).AuthStatus(rpc.AuthStatusRequest(), timeout=_TIMEOUT_SECONDS)
+            self._is_auth_enabled = bool(status.enabled)
+        return self._is_auth_enabled
+
+    async def _has_other_keys(self) -> bool:
+        _, revision = await self.head()
+        return await self._count_keys(revision) > await self._count_keys(revision, KEY_PREFIX)
+
+    async def _read_key(self, key: bytes, revision: int = 0) -> _KeyMark:
+        with _etcd_errors():
+            response = await self._keys.Range(rpc.RangeRequest(key=key, revision=revision), timeout=_TIMEOUT_SECONDS)
+        return next((_KeyMark(parse_key_mark(pair.value), pair.mod_revision) for pair in response.kvs), _KeyMark())
+
+    async def _read_deleted_mark(self, key: bytes) -> int:
+        """Return the last mark that this connection has left in the key, if etcd's history still has it, or 0.
+
+        A client that deletes all keys also deletes the marks. The writes just before that must still be recorded.
+        """
+        if key not in self._put_revisions:
+            return 0
+        oldest_revision = await self.oldest_revision((await self.head())[1])
+        return (await self._read_key(key, max(self._put_revisions[key], oldest_revision))).mark
+
+    async def _put_mark(self, key: bytes, mark: int, mod_revision: int) -> int:
+        """Return the mark that the key has afterward, even if another pod was faster, or 0 during an alarm."""
+        is_unchanged = rpc.Compare(key=key, target=rpc.Compare.MOD, result=rpc.Compare.EQUAL, mod_revision=mod_revision)
+        put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=str(mark).encode()))
+        try:
+            with _etcd_errors():
+                request = rpc.TxnRequest(compare=[is_unchanged], success=[put])
+                response = await self._keys.Txn(request, timeout=_TIMEOUT_SECONDS)
+        except EtcdError as error:
+            if error.kind not in (ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
+                raise
+            return 0
+        stored = _KeyMark(mark, response.header.revision) if response.succeeded else await self._read_key(key)
+        if not stored.mark:  # A client has deleted the key meanwhile.
+            return await self._put_mark(key, mark, stored.mod_revision)
+        self._put_revisions[key] = stored.mod_revision
+        return stored.mark
+
+    async def _rotate(self, lease_ids: Sequence[int], ttls: Sequence[int], mark: int) -> int:
+        """Of two pods that do this at once, neither revokes the newest mark, unless it stalls for two of them."""
+        newest = ttls.index(max(ttls))
         for index, lease_id in enumerate(lease_ids):
             if ttls[index] and index != newest:
                 await self._revoke(lease_id)
-        free_id = lease_ids[(newest + 1) % len(lease_ids)]
-        return replace(marks, left=await self._grant(free_id, mark))
+        return await self._grant(lease_ids[(newest + 1) % len(lease_ids)], mark)
 
     async def _revoke(self, lease_id: int) -> None:
         try:
@@ -176,9 +262,10 @@ class HistoryReader:
                 yield _change_of(events, fingerprint, previous_fingerprint)
                 previous_fingerprint = fingerprint
 
-    async def _count_keys(self, revision: int) -> int:
+    async def _count_keys(self, revision: int, prefix: str = "") -> int:
+        keys = Permission.for_prefix(prefix, Access.READ)
         with _etcd_errors():
-            request = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=revision)
+            request = rpc.RangeRequest(key=keys.key, range_end=keys.range_end, count_only=True, revision=revision)
             return int((await self._keys.Range(request, timeout=_COUNT_TIMEOUT_SECONDS)).count)
 
     async def _watch_revisions(self, cluster_id: int, first_revision: int) -> AsyncGenerator[Sequence[Any], None]:
@@ -238,4 +325,5 @@ def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: in
         lease_ids=tuple({event.kv.lease for event in events} - {0}),
         fingerprint=fingerprint,
         previous_fingerprint=previous_fingerprint,
+        is_mark=all(event.type == rpc.Event.PUT and is_mark_key(event.kv.key) for event in events),
     )

@@ -14,7 +14,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _REVISIONS: Final = r"([a-z0-9-]{1,63}\.[0-9a-f]{1,16})\.(\d{19})-(\d{19})"
 _SEGMENT_NAME: Final = re.compile(
     rf"{_REVISIONS}\.(\d{{1,13}})-(\d{{1,13}})\.([0-9a-f]{{{CHECKSUM_CHARS}}})"
-    r"(?:-(\d{1,10}))?\.zst(\.age)?",
+    r"(?:-(\d{1,11}))?\.zst(\.age)?",
     re.ASCII,
 )
 _INVALID_NAME: Final = re.compile(rf"{_REVISIONS}\.(\d{{1,13}})\.invalid", re.ASCII)

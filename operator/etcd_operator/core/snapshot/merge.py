@@ -21,6 +21,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
+from etcd_operator.core.etcd.marks import MarkNames, is_mark_key, parse_key_mark
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.protobuf import DamagedError, decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import BUCKET_HEADER, META_PAGES, Database, Entry
@@ -34,7 +35,7 @@ NEWEST_STORAGE_VERSION: Final = (3, 7)
 _REVISION: Final = struct.Struct(">QcQ")
 _DELETION_SUFFIX: Final = b"t"
 #: The fields of KeyValue in api/mvccpb/kv.proto, and of Lease in server/lease/leasepb/lease.proto.
-_KEY_FIELD, _VERSION_FIELD, _LEASE_FIELD = 1, 4, 6
+_KEY_FIELD, _VERSION_FIELD, _VALUE_FIELD, _LEASE_FIELD = 1, 4, 5, 6
 _LEASE_ID_FIELD, _LEASE_TTL_FIELD = 1, 2
 #: The bucket that has a Role of api/authpb/auth.proto under each role's name.
 _ROLES_BUCKET: Final = b"authRoles"
@@ -87,7 +88,7 @@ class MergePlan:
         entry_sizes: The size of each write of the base and of the later revisions, in order. It is 0 if the write is
             left out.
         small_buckets: All buckets but `key`.
-        keys: The number of keys at `revision`.
+        keys: The number of keys at `revision`, other than marks.
     """
 
     revision: int
@@ -204,6 +205,8 @@ class MergePlanner:
         self._latest: dict[bytes, int] = {}
         #: By the digest of each key with a lease: the lease's ID, and its TTL if that was recorded.
         self._leases: dict[bytes, tuple[int, int]] = {}
+        #: The last write of each existing key that holds a mark.
+        self._marks: dict[bytes, Write] = {}
         self.revision, last_writes = read_last_revision(base)
         self.owner_roles = _read_owner_roles(base)
         self._keys_checksum: KeysChecksum | None = None
@@ -229,11 +232,13 @@ class MergePlanner:
             revision, write = main_revision(entry.key), _parse_entry(entry.key, database.read_value(entry))
             self._add_write(revision, _digest(write.key), write)
 
-    def read_mark(self, lease_ids: Iterable[int]) -> int:
-        """Return the base's newest mark with one of these IDs, or 0. See `core.etcd.marks`."""
-        database, names = Database(self._base), {lease_id.to_bytes(8, "big") for lease_id in lease_ids}
+    def read_mark(self, names: MarkNames) -> int:
+        """Return the owner's newest mark in the base, or 0. This must precede `add`. See `core.etcd.marks`."""
+        if write := self._marks.get(names.key):
+            return parse_key_mark(_decode_entry(write.encoded).get(_VALUE_FIELD, b""))
+        database, lease_ids = Database(self._base), {lease_id.to_bytes(8, "big") for lease_id in names.lease_ids}
         entries = next((entries for name, entries in database.buckets() if name == b"lease"), ())
-        leases = (_decode_entry(database.read_value(entry)) for entry in entries if entry.key in names)
+        leases = (_decode_entry(database.read_value(entry)) for entry in entries if entry.key in lease_ids)
         return max((lease.get(_LEASE_TTL_FIELD, 0) for lease in leases), default=0)
 
     def overlap_from(self, first_revision: int) -> Overlap:
@@ -292,6 +297,10 @@ class MergePlanner:
             self._leases[digest] = (write.lease & _UINT64_MASK, write.lease_ttl)
         else:
             self._leases.pop(digest, None)
+        if not write.version:
+            self._marks.pop(write.key, None)
+        elif is_mark_key(write.key):
+            self._marks[write.key] = write
 
     def finish(self) -> MergePlan:
         """Return the plan for the revision that has been reached. Raises `InvalidSnapshotError`."""
@@ -306,7 +315,7 @@ class MergePlanner:
         return MergePlan(
             revision=self.revision,
             compacted_revision=max(self._compaction, self._base_compaction),
-            keys=self.keys,
+            keys=self.keys - len(self._marks),
             page_bytes=database.header.page_bytes,
             entry_sizes=self._entry_sizes,
             small_buckets=buckets,

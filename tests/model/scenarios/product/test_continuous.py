@@ -238,6 +238,22 @@ def test_missed_compaction_is_a_gap_that_an_extra_base_ends(world: Simulation) -
     assert f"{first['end']} and {second['start']}" in world.status(*RESTORE)["message"]
 
 
+def test_alarm_is_reported_and_the_recorder_catches_up(world: Simulation) -> None:
+    record(world)
+    world.user.edit("EtcdCluster", "a", paused=True)  # The operator would disarm the alarm at once.
+    world.run(2)
+    world.faults.raise_nospace_alarm("a")
+    world.run(10, seconds=20)
+    assert reason(world, *SCHEDULE) == "NotRecording"
+    assert "Recording resumes when the alarm has ended" in world.status(*SCHEDULE)["message"]
+    world.user.edit("EtcdCluster", "a", paused=False)
+    world.run(30, seconds=10)
+    wait_until_recording(world)
+    target, expected = pass_a_moment(world)
+    assert restore(world, target) == "Completed"
+    assert keys(world) == expected
+
+
 def test_store_outage_is_reported_and_leaves_no_gap(world: Simulation) -> None:
     record(world)
     world.bucket.set_state("unreachable")

@@ -53,9 +53,11 @@ class SteppedRecorder(Recorder):
         if self._recording is None:
             return
         self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
+        is_connected = False
         if data is not None:
             try:
                 await self._receive(data, oldest_revision, cast(HistoryReader, marks.reader(data)))
+                is_connected = True
             except EtcdError as error:
                 self._etcd_problem = f"Cannot watch etcd: {error}."
             except StoreError as error:
@@ -63,7 +65,7 @@ class SteppedRecorder(Recorder):
                 return
         elif self._cutter:
             self._cutter.flush(self._now_ms())
-        self.was_connected = data is not None
+        self.was_connected = is_connected
         try:
             await self._upload_pending()
         except StoreError as error:
@@ -73,7 +75,7 @@ class SteppedRecorder(Recorder):
         timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
         if not self.was_connected:
             await self._resume(reader, timeline, oldest_revision, data.revision)
-        cutter = self._cutter_for(timeline, oldest_revision, data.revision, await reader.read_mark(self._mark_ids))
+        cutter = self._cutter_for(timeline, oldest_revision, data.revision, await reader.read_mark(self._mark_names))
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:

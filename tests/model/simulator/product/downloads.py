@@ -7,7 +7,7 @@ import hashlib
 import json
 import os
 import tempfile
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -27,6 +27,7 @@ from etcd_operator.agent.restore.fetch import fetch, requested_revision
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.continuous.protocol import ReplayTestTask
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
+from etcd_operator.core.etcd.marks import MarkNames
 from etcd_operator.core.helper.protocol import (
     IDENTITY_VARIABLE,
     NAME_VARIABLE,
@@ -183,8 +184,8 @@ class _Merge:
     def compute_keys_checksum(self) -> int:
         return checksum_of(self.entries)
 
-    def read_mark(self, lease_ids: Sequence[int]) -> int:
-        return dict(self.base.marks).get(lease_ids[0], 0)
+    def read_mark(self, names: MarkNames) -> int:
+        return dict(self.base.marks).get(names.lease_ids[0], 0)
 
     def overlap_from(self, first_revision: int) -> _Overlap:
         return _Overlap(self.base)

@@ -54,6 +54,11 @@ class Faults:
                 world.recorders.compacted[leader.data.cluster_id] = leader.data.revision
             world.recorders.hang = False
 
+    def raise_nospace_alarm(self, cluster: str) -> None:
+        """The database is far below its quota, so the operator disarms the alarm as soon as it can."""
+        if leader := self._world.leader(cluster):
+            self._world.etcd.append(leader, f"alarm NOSPACE {leader.data.member_id}")
+
     def hang_helper_pods(self) -> None:
         """Stop the progress of backup Jobs, staging pods, and the running pods of a migration."""
         world = self._world

@@ -1,11 +1,10 @@
 """The leases that backups and recorders leave as marks. In the simulated log, they would count as revisions."""
 
 from collections import defaultdict
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
-from etcd_operator.core.etcd.marks import Marks, next_mark
+from etcd_operator.core.etcd.marks import MarkNames, Marks, next_mark
 from model.simulator.etcd import Data
 
 
@@ -25,15 +24,18 @@ class MarkReader:
     async def head(self) -> tuple[int, int]:
         return self.data.cluster_id, self.data.revision
 
-    async def read_mark(self, lease_ids: Sequence[int]) -> int:
-        return self.marks.get(lease_ids[0], 0)
+    async def has_alarm(self) -> bool:
+        return bool(self.data.applied.alarms)
 
-    async def advance_mark(self, lease_ids: Sequence[int], expected: int, now_seconds: float) -> Marks:
-        marks = Marks(expected=expected, found=await self.read_mark(lease_ids))
+    async def read_mark(self, names: MarkNames) -> int:
+        return self.marks.get(names.lease_ids[0], 0)
+
+    async def advance_mark(self, names: MarkNames, expected: int, now_seconds: float, **_: bool) -> Marks:
+        marks = Marks(expected=expected, found=await self.read_mark(names))
         if self.data.applied.alarms or marks.is_missing:
             return marks
-        self.marks[lease_ids[0]] = next_mark(marks.found, now_seconds)
-        return replace(marks, left=self.marks[lease_ids[0]])
+        left = self.marks[names.lease_ids[0]] = next_mark(marks.found, now_seconds)
+        return replace(marks, left=left)
 
 
 class MarkLeases:

@@ -382,6 +382,7 @@ MISHAPS: dict[str, Action] = {
     "a recorder is killed": lambda scene: scene.world.faults.kill_recorders(),
     "recorders hang": _hang_recorders,
     "a recorder misses a compaction": lambda scene: scene.world.faults.compact_behind_recorder(scene.cluster),
+    "etcd raises a NOSPACE alarm": lambda scene: scene.world.faults.raise_nospace_alarm(scene.cluster),
     "a segment is damaged": _damage_segment,
     "a quota allows no more claims": _fill_claim_quota,
     "a member's volume is replaced": lambda scene: scene.world.user.request_new_volume(scene.any_member()),

@@ -28,7 +28,7 @@ from etcd_operator.core.backup.restore_history import Fork, Origin
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.segments import HistoryMarker, from_milliseconds
 from etcd_operator.core.continuous.windows import Base
-from etcd_operator.core.etcd.marks import mark_lease_ids
+from etcd_operator.core.etcd.marks import mark_names
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.protobuf import decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import MAX_READ_BYTES
@@ -348,7 +348,7 @@ def history_with_heartbeats(writes: Writes) -> History:
 
 
 def recorder_mark(mark: int) -> Buckets:
-    lease_id = mark_lease_ids("recorder", "auto")[1]
+    lease_id = mark_names("recorder", "auto").lease_ids[1]
     return {b"lease": {lease_id.to_bytes(8, "big"): encode_fields({1: lease_id, 2: mark})}}
 
 
@@ -415,9 +415,7 @@ async def test_base_without_marks_is_not_continued_unless_it_can_be_compared(rep
 
 
 @pytest.mark.parametrize("is_same_history", [False, True])
-async def test_mark_that_an_alarm_has_kept_stands_only_for_its_first_segment(
-    replay: Replay, is_same_history: bool
-) -> None:
+async def test_repeated_mark_stands_only_for_its_first_segment(replay: Replay, is_same_history: bool) -> None:
     writes, other_writes = DIFFERENT_WRITES["other deletion"]
     own, recorded = map(history_with_heartbeats, (writes, writes if is_same_history else other_writes))
     await own.save_base(replay.store, recorder_mark(2), safety_snapshot=True)
@@ -430,7 +428,7 @@ async def test_mark_that_an_alarm_has_kept_stands_only_for_its_first_segment(
         await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
 
 
-async def test_mark_that_an_alarm_has_kept_does_not_cover_a_gap(replay: Replay) -> None:
+async def test_repeated_mark_does_not_cover_a_gap(replay: Replay) -> None:
     own, recorded = map(history_with_heartbeats, DIFFERENT_WRITES["other deletion"])
     await own.save_base(replay.store, recorder_mark(2), safety_snapshot=True)
     await recorded.save_segment(replay.store, 2, 2, mark=2)
