@@ -196,8 +196,7 @@ async def test_encrypted_segments_need_the_key(lab: Lab) -> None:
     await lab.etcd.enable_auth()
     async with lab.recording(recipients=(RECIPIENT,)):
         await lab.back_up()
-        last = await lab.put(b"secret")
-        await lab.wait_until_stored()
+        last = await lab.wait_until_stored(await lab.put(b"secret") + 1)  # The recorder's mark follows the write.
     assert all(path.read_bytes().startswith(b"age-") for path in lab.segment_folder.iterdir())
     await refusal(lab, Target(), ErrorCode.DECRYPTION_KEY_MISSING)
     lab.mount_identity(IDENTITY)
