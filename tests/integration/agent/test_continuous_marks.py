@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import shutil
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -158,15 +159,42 @@ async def test_enabling_and_disabling_access_control_loses_no_mark(lab: Lab) -> 
     assert (marks, await lab.stored_lost_revisions()) == (sorted(set(marks)), [])
 
 
+async def test_running_recorder_protects_its_marks_once_access_control_is_enabled(lab: Lab) -> None:
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"before"))
+        tenant = await enable_access_control(lab)
+        await lab.wait_until_stored(await lab.put(b"after"))
+        await revoke_marks(lab, tenant)
+        await lab.wait_until_stored(await lab.put(b"last"))
+    assert await lab.stored_lost_revisions() == []
+
+
 async def test_marks_cause_no_further_marks(lab: Lab) -> None:
     await enable_access_control(lab)
     async with lab.recording():
         written = await lab.put(b"key")
         await lab.wait_until_stored(written + 1)
         await lab.back_up()
-        await lab.wait_until_stored(written + 2)
+        await lab.wait_until_stored(written + 3)  # The recorder's mark follows both the write and the backup's mark.
         await asyncio.sleep(1)
-        assert await lab.wait_until_stored() == written + 2
+        assert await lab.wait_until_stored() == written + 3
+
+
+async def test_recorder_notices_a_rollback_that_has_lost_only_the_mark_of_a_backup(lab: Lab) -> None:
+    await enable_access_control(lab)
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"key") + 1)
+        await asyncio.sleep(1)
+        # A restart would make the recorder leave another mark.
+        shutil.copytree(lab.etcd.members["m0"].folder / "i1", lab.folder / "volume-snapshot")
+        await lab.back_up()
+        await lab.wait_until_stored()
+    await lab.roll_back_volume()
+    for _ in range(5):
+        await lab.put(b"new")
+    async with lab.recording():
+        await lab.wait_until_stored()
+    assert await lab.stored_lost_revisions()
 
 
 async def test_marks_do_not_count_as_keys(lab: Lab) -> None:

@@ -64,7 +64,7 @@ from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 
 CONFIRM_SECONDS: Final = 1.0
-#: The least time between two batches of revisions. Each costs up to three Raft entries for the roles and a mark.
+#: The least time between two batches of revisions. Each costs up to four Raft entries for the roles and a mark.
 BATCH_SECONDS: Final = 0.25
 RETRY_SECONDS: Final = 1.0
 STORE_RETRY_SECONDS: Final = 5.0
@@ -330,7 +330,8 @@ class Recorder:
                         await asyncio.sleep(batch_due - time.monotonic())
                         owners = await reader.owners(cluster_id)
                         batch_due = time.monotonic() + BATCH_SECONDS
-                    if marked_revision < change.revision and not change.is_mark:  # A mark must not cause another.
+                    # Recorders must not answer each other's marks without end.
+                    if marked_revision < change.revision and not change.is_recorder_mark:
                         await self._leave_mark(reader, cutter, has_seen_keys=True)
                         marked_revision = owners.revision
                     cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls, owners=owners))

@@ -122,7 +122,7 @@ class Timeline:
     def shared_revision(self, schedule: str) -> int:
         """Return the last of the schedule's revisions that the base is known to have, or 0.
 
-        Segments that have only the marks of others repeat a mark. It stands only for the first of them.
+        Segments that have only recorders' marks repeat a mark. It stands only for the first of them.
         """
         mark, earlier_revision = self._marks[schedule]
         marked = (item.span for item in self.segments if item.schedule == schedule and item.span.mark == mark)

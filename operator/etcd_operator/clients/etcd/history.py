@@ -21,7 +21,7 @@ from etcd_operator.core.etcd.marks import (
     MAX_LEASE_MARK,
     MarkNames,
     Marks,
-    is_mark_key,
+    is_recorder_mark_key,
     next_mark,
     parse_key_mark,
 )
@@ -46,7 +46,7 @@ class Change:
         events: The events in their order, as a serialized WatchResponse.
         lease_ids: The leases that its puts attach keys to.
         fingerprint, previous_fingerprint: Those of this revision and the one before it. See `core.etcd.fingerprint`.
-        is_mark: It only leaves a mark in a key.
+        is_recorder_mark: It only puts the mark of a recorder.
     """
 
     revision: int
@@ -54,7 +54,7 @@ class Change:
     lease_ids: tuple[int, ...]
     fingerprint: int = 0
     previous_fingerprint: int = 0
-    is_mark: bool = field(default=False, compare=False)
+    is_recorder_mark: bool = field(default=False, compare=False)
 
 
 class _KeyMark(NamedTuple):
@@ -77,7 +77,6 @@ class HistoryReader:
         self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
         self._keys = rpc.KVStub(self._channel)
         self._leases = rpc.LeaseStub(self._channel)
-        self._is_auth_enabled: bool | None = None
         #: By key, the revision of the last mark that this connection has left there.
         self._put_revisions: dict[bytes, int] = {}
 
@@ -146,8 +145,8 @@ class HistoryReader:
         A new mark would hide that loss from the next caller, if this one then failed.
 
         Args:
-            has_seen_keys: The caller saves some keys. Otherwise, an etcd without keys keeps its revision, because two
-                empty backups with different revisions indicate keys that were written and deleted in between.
+            has_seen_keys: The caller saves some keys. Otherwise, no key is put into an etcd that has only marks, and
+                an existing one counts as left. Two empty backups with different revisions would pause retention.
         """
         stored = await self._read_key(names.key)
         key_mark = stored.mark or await self._read_deleted_mark(names.key)
@@ -165,12 +164,9 @@ class HistoryReader:
         return replace(marks, left=marks.found)
 
     async def _has_authentication(self) -> bool:
-        """One request for each connection is enough, because the members restart after access control is enabled."""
-        if self._is_auth_enabled is None:
-            with _etcd_errors():
-                status = await rpc.AuthStub(self._channel).AuthStatus(rpc.AuthStatusRequest(), timeout=_TIMEOUT_SECONDS)
-            self._is_auth_enabled = bool(status.enabled)
-        return self._is_auth_enabled
+        with _etcd_errors():
+            status = await rpc.AuthStub(self._channel).AuthStatus(rpc.AuthStatusRequest(), timeout=_TIMEOUT_SECONDS)
+        return bool(status.enabled)
 
     async def _has_other_keys(self) -> bool:
         _, revision = await self.head()
@@ -325,5 +321,5 @@ def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: in
         lease_ids=tuple({event.kv.lease for event in events} - {0}),
         fingerprint=fingerprint,
         previous_fingerprint=previous_fingerprint,
-        is_mark=all(event.type == rpc.Event.PUT and is_mark_key(event.kv.key) for event in events),
+        is_recorder_mark=all(item.type == rpc.Event.PUT and is_recorder_mark_key(item.kv.key) for item in events),
     )

@@ -4,8 +4,8 @@ Rolled-back volumes keep the cluster ID and reuse revisions, so the keys alone c
 writes. Whoever has saved some writes therefore leaves a *mark* in etcd, and notes it next to them. Marks only increase.
 If etcd later has a lower one, it has gone back to before the mark was left.
 
-A mark is the TTL of a lease without keys. Such a lease changes no revision, and no watch reports it. A lease cannot be
-changed, so each owner rotates through three lease IDs, of which it uses two at a time.
+Without authentication, a mark is the TTL of a lease without keys. Such a lease changes no revision, and no watch
+reports it. A lease cannot be changed, so each owner rotates through three lease IDs, of which it uses two at a time.
 
 Any client can revoke and grant such a lease. If etcd has authentication, a mark is therefore the value of a key. That
 mark is higher than any TTL, so no lease can stand in for it, and the owner then keeps using the key.
@@ -78,6 +78,10 @@ def mark_names(owner: Literal["backup", "recorder"], schedule: str) -> MarkNames
 
 def is_mark_key(key: bytes) -> bool:
     return key.startswith(_ENCODED_KEY_PREFIX)
+
+
+def is_recorder_mark_key(key: bytes) -> bool:
+    return key.startswith(_ENCODED_KEY_PREFIX + b"recorder:")
 
 
 def parse_key_mark(value: bytes) -> int:
