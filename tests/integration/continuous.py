@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import grpc.aio
 import pytest
@@ -44,7 +44,7 @@ from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderTask, ReplayTestTask
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.continuous.windows import Target
-from etcd_operator.core.etcd.marks import is_mark_key
+from etcd_operator.core.etcd.marks import MarkNames, is_mark_key, mark_names
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, SCRATCH_ADDRESS, SCRATCH_SNAPSHOT, SCRATCH_TLS
 from integration.etcd_processes import LocalEtcd, etcd_program, free_ports, local_etcd
@@ -184,6 +184,9 @@ class Lab:
 
         await until(is_stored)
         return revision
+
+    async def mark_names(self, owner: Literal["backup", "recorder"]) -> MarkNames:
+        return mark_names(owner, SCHEDULE, hex_id((await self.etcd.client.status(self.endpoint)).cluster_id))
 
     async def stored_lost_revisions(self) -> list[int]:
         recording = await read_recording(self.store, SCHEDULE)

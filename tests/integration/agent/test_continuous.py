@@ -36,7 +36,7 @@ from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import Marks, mark_names
+from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
@@ -397,7 +397,9 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     async with lab.recording():
         await record_abandoned_history(lab)
     await lab.roll_back_volume()
-    (free_id, *_) = set(mark_names("recorder", SCHEDULE).lease_ids) - set(await lab.etcd.client.lease_ids(lab.endpoint))
+    (free_id, *_) = set((await lab.mark_names("recorder")).lease_ids) - set(
+        await lab.etcd.client.lease_ids(lab.endpoint)
+    )
     forged = rpc.LeaseGrantRequest(ID=free_id, TTL=9 * 10**9)
     await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from all but the replay.
     for number in range(5):

@@ -61,14 +61,14 @@ async def revoke_marks(lab: Lab, tenant: Endpoint) -> None:
     """Remove whatever etcd lets the tenant remove."""
     for lease_id in await lab.etcd.client.lease_ids(tenant):
         await lab.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id), tenant)
-    for names in (mark_names("backup", SCHEDULE), mark_names("recorder", SCHEDULE)):
+    for names in (await lab.mark_names("backup"), await lab.mark_names("recorder")):
         with pytest.raises(grpc.aio.AioRpcError, match="permission denied"):
             await lab.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=names.key), tenant)
 
 
 async def forge_marks(lab: Lab, tenant: Endpoint) -> None:
     await revoke_marks(lab, tenant)
-    for names in (mark_names("backup", SCHEDULE), mark_names("recorder", SCHEDULE)):
+    for names in (await lab.mark_names("backup"), await lab.mark_names("recorder")):
         grant = rpc.LeaseGrantRequest(ID=names.lease_ids[0], TTL=HIGHEST_TTL - 100)
         await lab.call(rpc.LeaseStub, "LeaseGrant", grant, tenant)
 
@@ -242,11 +242,66 @@ async def test_deletion_of_all_keys_is_recorded(lab: Lab, is_compacted: bool) ->
             if is_compacted:
                 await lab.compact(await lab.wait_until_stored())
             before = [await lab.put(b"key") for _ in range(3)][-1]
-            await lab.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
+            await delete_all_keys(lab)
         last = await lab.wait_until_stored(await lab.put(b"after"))
     assert await lab.stored_lost_revisions() == []
     for revision in (before, last):
         assert await lab.restore_to(Target(revision=revision)) == await lab.contents(revision)
+
+
+async def delete_all_keys(lab: Lab) -> None:
+    await lab.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
+
+
+@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
+@pytest.mark.parametrize("backup", ["none", "before the deletion", "after the deletion"])
+async def test_recorder_catches_up_on_a_deletion_of_all_keys(lab: Lab, backup: str) -> None:
+    await enable_access_control(lab)
+    await lab.put(b"first")
+    async with lab.recording():
+        last_mark = marks_of(await lab.back_up()).left
+        await lab.wait_until_stored(await lab.put(b"recorded"))
+    before = [await lab.put(b"key-%d" % number) for number in range(5)][-1]
+    if backup == "before the deletion":
+        await lab.back_up(last_mark=last_mark)
+    await delete_all_keys(lab)
+    if backup == "after the deletion":
+        await asyncio.sleep(2)
+        assert not (await lab.back_up(last_mark=last_mark)).lost_revision
+    async with lab.recording():
+        await lab.wait_until_stored(await lab.put(b"after"))
+    assert await lab.stored_lost_revisions() == []
+    assert await lab.restore_to(Target(revision=before)) == await lab.contents(before)
+
+
+async def test_recorder_catches_up_on_a_deletion_of_all_keys_during_an_alarm(lab: Lab) -> None:
+    await enable_access_control(lab)
+    await lab.put(b"first", b"second")
+    async with lab.recording() as recorder:
+        await lab.back_up()
+        await lab.wait_until_stored()
+        await set_alarm(lab, "ACTIVATE")
+        await lab.delete(b"first")
+        await wait_for_problem(recorder, "alarm")
+        before = await lab.contents()
+        await delete_all_keys(lab)
+        await asyncio.sleep(1)
+        await set_alarm(lab, "DEACTIVATE")
+        await lab.wait_until_stored(await lab.put(b"after"))
+    assert await lab.stored_lost_revisions() == []
+    assert await lab.restore_to(Target(revision=before[0])) == before
+
+
+async def test_mirror_of_another_cluster_changes_no_mark(lab: Lab) -> None:
+    await enable_access_control(lab)
+    await lab.put(b"key")
+    async with lab.recording():
+        last_mark = marks_of(await lab.back_up()).left
+        for names in (mark_names("backup", SCHEDULE, "1f"), mark_names("recorder", SCHEDULE, "1f")):
+            mirrored = await lab.put(names.key, value=b"10100000000")
+            await lab.wait_until_stored(mirrored + 1)
+        assert not marks_of(await lab.back_up(last_mark=last_mark)).is_missing
+    assert await lab.stored_lost_revisions() == []
 
 
 async def test_base_without_marks_is_replayed_with_access_control(lab: Lab) -> None:
@@ -273,7 +328,7 @@ async def test_base_without_marks_is_replayed_with_access_control(lab: Lab) -> N
 
 @pytest.mark.parametrize("has_access_control", [False, True])
 async def test_pods_with_different_clocks_never_lower_the_mark(lab: Lab, has_access_control: bool) -> None:
-    names = mark_names("recorder", SCHEDULE)
+    names = await lab.mark_names("recorder")
     if has_access_control:
         await enable_access_control(lab)
     async with HistoryReader(lab.endpoint) as reader:
@@ -289,7 +344,7 @@ async def test_pods_with_different_clocks_never_lower_the_mark(lab: Lab, has_acc
 
 
 async def test_backup_leaves_a_mark_after_a_client_has_granted_the_highest_lease(lab: Lab) -> None:
-    forged = rpc.LeaseGrantRequest(ID=mark_names("backup", SCHEDULE).lease_ids[0], TTL=HIGHEST_TTL)
+    forged = rpc.LeaseGrantRequest(ID=(await lab.mark_names("backup")).lease_ids[0], TTL=HIGHEST_TTL)
     await lab.call(rpc.LeaseStub, "LeaseGrant", forged)
     await lab.put(b"key")
     marks = marks_of(await lab.back_up())
@@ -340,6 +395,7 @@ async def test_rollback_during_an_alarm_joins_no_histories(
         await asyncio.sleep(2)
         if is_base_in_alarm:
             await lab.back_up()
+            await asyncio.sleep(2)  # A backup's times are whole seconds, and this rollback takes less.
     await lab.roll_back_volume()
     await delete(b"deleted after")
     await lab.compact((await lab.contents())[0])

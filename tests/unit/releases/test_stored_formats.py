@@ -219,9 +219,9 @@ async def test_segments_are_found_and_decoded(release: Path) -> None:
 async def test_marks_in_the_store_and_in_etcd_are_found(release: Path) -> None:
     recording = await read_recording(Folder(release / "store"), freeze.SCHEDULE)
     assert recording.last_mark(freeze.SPAN.timeline) == freeze.SPAN.mark == next_mark(0, 1_800_000_001)
-    assert mark_names("backup", "auto").key == b"~externaletcd.io:mark:backup:auto"
-    assert mark_names("backup", freeze.SCHEDULE).lease_ids[0] == 3816646551981367233
-    assert mark_names("recorder", freeze.SCHEDULE).lease_ids[0] == 1722927947285895936
+    assert mark_names("backup", "auto", "1f").key == b"~externaletcd.io:mark:1f:backup:auto"
+    assert mark_names("backup", freeze.SCHEDULE, "1f").lease_ids[0] == 3816646551981367233
+    assert mark_names("recorder", freeze.SCHEDULE, "1f").lease_ids[0] == 1722927947285895936
 
 
 def test_record_on_a_control_plane_node(release: Path) -> None:

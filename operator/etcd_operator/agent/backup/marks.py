@@ -29,10 +29,10 @@ COMPARISON_TIMEOUT_SECONDS: Final = 60.0
 
 
 async def advance_mark(
-    connect: Callable[[], HistoryReader], backup: str, expected: int, *, has_keys: bool
+    connect: Callable[[], HistoryReader], backup: str, cluster_id: str, expected: int, *, has_keys: bool
 ) -> Marks | None:
     """Leave a mark for the open snapshot of the backup with this name. Return None if etcd keeps failing."""
-    names = mark_names("backup", parse_schedule_name(backup))
+    names = mark_names("backup", parse_schedule_name(backup), cluster_id)
     for _ in range(MARK_ATTEMPTS):
         try:
             async with connect() as reader:
@@ -51,7 +51,7 @@ async def compare_recordings(
     schedule = parse_schedule_name(backup.name)
     try:
         async with asyncio.timeout(COMPARISON_TIMEOUT_SECONDS), connect() as reader:
-            recordings = await read_other_recordings(reader, store, backup.cluster_key, schedule)
+            recordings = await read_other_recordings(reader, store, backup.cluster_key, backup.cluster_id, schedule)
             if schedule:
                 recordings[schedule] = await read_recording(store, schedule)
             default_time = parse_timestamp(backup.started_at) - timedelta(seconds=1)
@@ -67,7 +67,7 @@ async def compare_recordings(
 
 
 async def read_other_recordings(
-    reader: HistoryReader, store: BackupStore, cluster: str, own_schedule: str
+    reader: HistoryReader, store: BackupStore, cluster: str, cluster_id: str, own_schedule: str
 ) -> dict[str, Recording]:
     """Return the recordings of the other schedules of the EtcdCluster "NAMESPACE/NAME".
 
@@ -82,7 +82,7 @@ async def read_other_recordings(
     return {
         schedule: await read_recording(store, schedule)
         for schedule in sorted(others)
-        if schedule in with_backups or await reader.read_mark(mark_names("recorder", schedule))
+        if schedule in with_backups or await reader.read_mark(mark_names("recorder", schedule, cluster_id))
     }
 
 
@@ -93,7 +93,8 @@ async def find_lost_recordings(
     losses = []
     for schedule, recording in recordings.items():
         # The mark is read after the listing, because a running recorder advances both.
-        if await reader.read_mark(mark_names("recorder", schedule)) >= recording.last_mark(timeline):
+        names, expected = mark_names("recorder", schedule, cluster_id_of(timeline)), recording.last_mark(timeline)
+        if await reader.read_mark(names, expected, recording.last_revision(timeline)) >= expected:
             continue
         cluster_id, _ = await reader.head()
         if hex_id(cluster_id) != cluster_id_of(timeline):

@@ -215,7 +215,9 @@ async def store_snapshot(
 ) -> dict[str, Any]:
     """Write an open snapshot and then its manifest to the store, and return the manifest. Raises `AgentError`."""
     connect = None if task.safety_snapshot else source.connect
-    marks = await advance_mark(connect, task.name, task.last_mark, has_keys=source.keys > 0) if connect else None
+    marks = None
+    if connect:
+        marks = await advance_mark(connect, task.name, task.cluster_id, task.last_mark, has_keys=source.keys > 0)
     progress.begin("Saving", source.total)
     upload = Upload(source, task.recipients, progress)
     try:

@@ -54,8 +54,10 @@ async def find_lost_base(
     known = find_last_before_losses(catalog)
     _, revision = await reader.head()
     for base in sorted(missed, key=lambda base: base.revision, reverse=True):
-        mark = await reader.read_mark(mark_names("backup", parse_schedule_name(base.name)))
-        if base.name in known or revision < base.revision or (base.marks and mark < base.marks.newest):
+        names = mark_names("backup", parse_schedule_name(base.name), base.cluster_id)
+        expected = base.marks.newest if base.marks else 0
+        mark = await reader.read_mark(names, expected, base.revision)
+        if base.name in known or revision < base.revision or mark < expected:
             time = parse_timestamp(base.started_at)
             return LostRevision(cluster_id=base.cluster_id, revision=base.revision, time=time)
     return None

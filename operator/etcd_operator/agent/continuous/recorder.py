@@ -59,7 +59,7 @@ from etcd_operator.core.continuous.segments import (
     timeline_of,
 )
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import mark_names
+from etcd_operator.core.etcd.marks import MarkNames, mark_names
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 
@@ -132,7 +132,6 @@ class Recorder:
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
         self._lease_ttls: dict[int, int] = {}
-        self._mark_names = mark_names("recorder", task.schedule)
         #: The history entries of the recorded revisions that etcd has lost.
         self._lost_entries: set[str] = set()
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
@@ -216,14 +215,13 @@ class Recorder:
 
     async def _resume(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter for a new connection, with a gap after writes that etcd has lost."""
-        mark = await reader.read_mark(self._mark_names)
-        cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
+        cutter = await self._cutter_for(reader, timeline, oldest_revision, revision)
         if await reader.has_alarm():  # `_leave_mark` would fail too, but only after the store was listed.
             raise EtcdError(ErrorKind.OTHER, _ALARM_CAUSE)
         if lost := await self._find_missed_loss(reader, cutter):
             self._skip_to(lost.revision)
             self._store_loss(lost)
-            cutter = self._cutter_for(timeline, oldest_revision, revision, mark)
+            cutter = await self._cutter_for(reader, timeline, oldest_revision, revision)
         await self._leave_mark(reader, cutter)
         return cutter
 
@@ -237,13 +235,14 @@ class Recorder:
         first_unchecked = cutter.last_revision if follows_gap else cutter.last_revision + 1
         site = site_ids(self._task.history)
         lost_base = await find_lost_base(reader, catalog, cutter.timeline, first_unchecked, site)
-        recordings = await read_other_recordings(reader, self._store, self._cluster.key, self._task.schedule)
+        cluster_id, schedule = cluster_id_of(cutter.timeline), self._task.schedule
+        recordings = await read_other_recordings(reader, self._store, self._cluster.key, cluster_id, schedule)
         now = from_milliseconds(self._now_ms())
         losses = await find_losses_of_other_recorders(reader, recordings, cutter.timeline, now)
         ahead = (lost for lost in (lost_base, *losses) if lost and lost.revision >= cutter.last_revision)
         return max(ahead, key=lambda lost: lost.revision, default=None)
 
-    def _cutter_for(self, timeline: str, oldest_revision: int, revision: int, mark: int) -> Cutter:
+    async def _cutter_for(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
         if cluster_id_of(timeline) in self._foreign_ids:
             cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
@@ -258,6 +257,7 @@ class Recorder:
             )
         assert self._cutter is not None
         recorded = self._cutter.last_revision
+        mark = await reader.read_mark(self._mark_names(timeline), self._cutter.mark, recorded)
         if revision < recorded or mark < self._cutter.mark:
             self._note_loss(self._cutter)
         is_lost = self._is_lost(self._cutter)  # etcd's next revisions must not follow the stored ones then.
@@ -268,6 +268,9 @@ class Recorder:
         if is_lost or revision - recorded > MAX_BACKLOG_REVISIONS:
             self._skip_to(revision)
         return self._cutter
+
+    def _mark_names(self, timeline: str) -> MarkNames:
+        return mark_names("recorder", self._task.schedule, cluster_id_of(timeline))
 
     def _recording_with_pending(self) -> Recording:
         assert self._recording is not None
@@ -350,7 +353,13 @@ class Recorder:
         """
         if any(marker.entry in self._lost_entries for marker in self._unstored_history):
             await self._upload_history()  # Until the loss is stored, the old mark is its only proof.
-        marks = await reader.advance_mark(self._mark_names, cutter.mark, self._clock(), has_seen_keys=has_seen_keys)
+        marks = await reader.advance_mark(
+            self._mark_names(cutter.timeline),
+            cutter.mark,
+            self._clock(),
+            since_revision=cutter.last_revision,
+            has_seen_keys=has_seen_keys,
+        )
         if marks.is_missing:  # gRPC can reconnect unnoticed, for example while this process is frozen.
             raise EtcdError(ErrorKind.UNAVAILABLE, "the watch no longer follows the cluster")
         if not marks.left:

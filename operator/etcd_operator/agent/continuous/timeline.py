@@ -29,6 +29,7 @@ from etcd_operator.core.continuous.segments import (
     Recording,
     Segment,
     Span,
+    cluster_id_of,
     from_milliseconds,
     timeline_of,
     to_milliseconds,
@@ -108,7 +109,8 @@ class Timeline:
         marks: dict[str, _BaseMark] = {}
         for schedule in await recording_schedules(store):
             # Only a later mark proves that the base has all revisions of a segment. See `shared_revision`.
-            mark = await asyncio.to_thread(read_mark, mark_names("recorder", schedule)) if read_mark else math.inf
+            names = mark_names("recorder", schedule, cluster_id_of(timeline))
+            mark = await asyncio.to_thread(read_mark, names) if read_mark else math.inf
             earlier_revision = 0
             async for page in scan_segments(store, schedule, timeline):
                 needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)

@@ -21,11 +21,12 @@ from etcd_operator.core.etcd.marks import (
     MAX_LEASE_MARK,
     MarkNames,
     Marks,
+    is_key_mark,
     is_recorder_mark_key,
     next_mark,
     parse_key_mark,
 )
-from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.etcd.model import Endpoint, hex_id
 
 #: etcd splits a watch response at its `max-request-bytes`, which users can raise.
 _MAX_MESSAGE_BYTES: Final = 256 * 2**20
@@ -36,6 +37,8 @@ _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _TIMEOUT_SECONDS: Final = 5.0
 #: etcd visits each key of its index to count them.
 _COUNT_TIMEOUT_SECONDS: Final = 25.0
+#: A mark follows its revision within one batch, so this limits only the search for one that a rollback has removed.
+_MAX_SEARCHED_REVISIONS: Final = 100_000
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -77,8 +80,6 @@ class HistoryReader:
         self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
         self._keys = rpc.KVStub(self._channel)
         self._leases = rpc.LeaseStub(self._channel)
-        #: By key, the revision of the last mark that this connection has left there.
-        self._put_revisions: dict[bytes, int] = {}
 
     async def __aenter__(self) -> Self:
         return self
@@ -129,27 +130,39 @@ class HistoryReader:
             request = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
             return bool((await rpc.MaintenanceStub(self._channel).Alarm(request, timeout=_TIMEOUT_SECONDS)).alarms)
 
-    async def read_mark(self, names: MarkNames) -> int:
-        """Return the owner's newest mark, or 0. This needs a leader. See `core.etcd.marks`."""
-        if mark := (await self._read_key(names.key)).mark:
+    async def read_mark(self, names: MarkNames, expected: int = 0, since_revision: int = 0) -> int:
+        """Return the owner's newest mark, or 0. This needs a leader. See `core.etcd.marks`.
+
+        Args:
+            since_revision: The revision for which the `expected` mark was left, or 0. If a client has deleted the key
+                since, for example with all others, the mark still counts while etcd's history has it.
+        """
+        if mark := await self._find_key_mark(names.key, await self._read_key(names.key), expected, since_revision):
             return mark
         # The leases cannot be read at one moment, and a busy recorder rotates them. One pass could miss all.
         passes = [await asyncio.gather(*map(self.granted_ttl, names.lease_ids)) for _ in range(2)]
         return max(map(max, passes))
 
     async def advance_mark(
-        self, names: MarkNames, expected: int, now_seconds: float, *, has_seen_keys: bool = False
+        self,
+        names: MarkNames,
+        expected: int,
+        now_seconds: float,
+        *,
+        since_revision: int = 0,
+        has_seen_keys: bool = False,
     ) -> Marks:
         """Leave a mark that stands for all writes so far, unless etcd has an alarm or has lost the `expected` one.
 
         A new mark would hide that loss from the next caller, if this one then failed.
 
         Args:
+            since_revision: See `read_mark`.
             has_seen_keys: The caller saves some keys. Otherwise, no key is put into an etcd that has only marks, and
                 an existing one counts as left. Two empty backups with different revisions would pause retention.
         """
         stored = await self._read_key(names.key)
-        key_mark = stored.mark or await self._read_deleted_mark(names.key)
+        key_mark = await self._find_key_mark(names.key, stored, expected, since_revision)
         ttls = [0] if key_mark else await asyncio.gather(*map(self.granted_ttl, names.lease_ids))
         marks = Marks(expected=expected, found=max(key_mark, *ttls))
         if marks.is_missing:
@@ -177,15 +190,29 @@ class HistoryReader:
             response = await self._keys.Range(rpc.RangeRequest(key=key, revision=revision), timeout=_TIMEOUT_SECONDS)
         return next((_KeyMark(parse_key_mark(pair.value), pair.mod_revision) for pair in response.kvs), _KeyMark())
 
-    async def _read_deleted_mark(self, key: bytes) -> int:
-        """Return the last mark that this connection has left in the key, if etcd's history still has it, or 0.
-
-        A client that deletes all keys also deletes the marks. The writes just before that must still be recorded.
-        """
-        if key not in self._put_revisions:
-            return 0
-        oldest_revision = await self.oldest_revision((await self.head())[1])
-        return (await self._read_key(key, max(self._put_revisions[key], oldest_revision))).mark
+    async def _find_key_mark(self, key: bytes, stored: _KeyMark, expected: int, since_revision: int) -> int:
+        """Return the stored mark. If that is lower than expected, look for a higher one in etcd's history."""
+        if stored.mark >= expected or not is_key_mark(expected) or not since_revision:
+            return stored.mark
+        cluster_id, revision = await self.head()
+        if revision <= since_revision:
+            return stored.mark
+        start = max(since_revision, await self.oldest_revision(revision))
+        mark = max(stored.mark, (await self._read_key(key, start)).mark)
+        if mark >= expected or start == revision:
+            return mark
+        # The key can have been written and deleted after `start`.
+        last_revision = min(revision, start + _MAX_SEARCHED_REVISIONS)
+        try:
+            async with asyncio.timeout(_COUNT_TIMEOUT_SECONDS):
+                async with aclosing(self._watch_revisions(cluster_id, start + 1)) as revisions:
+                    async for events in revisions:
+                        mark = max((mark, *(parse_key_mark(item.kv.value) for item in events if item.kv.key == key)))
+                        if mark >= expected or events[0].kv.mod_revision >= last_revision:
+                            break
+        except TimeoutError:
+            raise EtcdError(ErrorKind.TIMEOUT, "the watch receives no events") from None
+        return mark
 
     async def _put_mark(self, key: bytes, mark: int, mod_revision: int) -> int:
         """Return the mark that the key has afterward, even if another pod was faster, or 0 during an alarm."""
@@ -199,11 +226,10 @@ class HistoryReader:
             if error.kind not in (ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
                 raise
             return 0
-        stored = _KeyMark(mark, response.header.revision) if response.succeeded else await self._read_key(key)
-        if not stored.mark:  # A client has deleted the key meanwhile.
-            return await self._put_mark(key, mark, stored.mod_revision)
-        self._put_revisions[key] = stored.mod_revision
-        return stored.mark
+        if response.succeeded:
+            return mark
+        stored = await self._read_key(key)
+        return stored.mark or await self._put_mark(key, mark, stored.mod_revision)  # A client can have deleted the key.
 
     async def _rotate(self, lease_ids: Sequence[int], ttls: Sequence[int], mark: int) -> int:
         """Of two pods that do this at once, neither revokes the newest mark, unless it stalls for two of them."""
@@ -255,7 +281,7 @@ class HistoryReader:
                     continue
                 key_count += _count_added_keys(events)
                 fingerprint = _fingerprint(events, key_count)
-                yield _change_of(events, fingerprint, previous_fingerprint)
+                yield _change_of(events, fingerprint, previous_fingerprint, hex_id(cluster_id))
                 previous_fingerprint = fingerprint
 
     async def _count_keys(self, revision: int, prefix: str = "") -> int:
@@ -310,7 +336,7 @@ def _fingerprint(events: Sequence[Any], key_count: int) -> int:
     return fingerprint_of(puts, [event.kv.key for event in events if event.type == rpc.Event.DELETE], key_count)
 
 
-def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: int) -> Change:
+def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: int, cluster_id: str) -> Change:
     revision = events[0].kv.mod_revision
     # etcd rejects such a transaction, but overlooks some that are nested or that delete all keys from a given one.
     if len({event.kv.key for event in events}) < len(events):
@@ -321,5 +347,7 @@ def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: in
         lease_ids=tuple({event.kv.lease for event in events} - {0}),
         fingerprint=fingerprint,
         previous_fingerprint=previous_fingerprint,
-        is_recorder_mark=all(item.type == rpc.Event.PUT and is_recorder_mark_key(item.kv.key) for item in events),
+        is_recorder_mark=all(
+            item.type == rpc.Event.PUT and is_recorder_mark_key(item.kv.key, cluster_id) for item in events
+        ),
     )

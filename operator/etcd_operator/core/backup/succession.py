@@ -21,7 +21,7 @@ from etcd_operator.core.backup.restore_history import (
     restored_revision,
     source_cluster_ids,
 )
-from etcd_operator.core.etcd.marks import Marks
+from etcd_operator.core.etcd.marks import Marks, is_key_mark
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
@@ -88,10 +88,15 @@ class Contents:
             return False
         if 0 < self.marks.left <= earlier.marks.found:
             return False  # Clocks that differ have reversed the order of the two.
+        if is_key_mark(earlier.marks.newest) and not is_key_mark(self.marks.found) and self._has_no_key_of(earlier):
+            return False  # A client has deleted the mark with all other keys. The earlier backup is held for that.
         # Backups that overlap can leave their marks in either order.
         has_followed = bool(earlier.completed_at and self.started_at and earlier.completed_at < self.started_at)
         was_left_before = has_followed or earlier.marks.newest <= self.marks.expected
         return was_left_before and self.marks.found < earlier.marks.newest
+
+    def _has_no_key_of(self, earlier: "Contents") -> bool:
+        return bool(self.key_ages and earlier.revision and self.key_ages.max_keys_from(earlier.revision) == 0)
 
     def precedes(self, lost: LostRevision) -> bool:
         """Return whether this backup was taken from that etcd cluster before it lost the revision."""

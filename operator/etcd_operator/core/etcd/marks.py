@@ -69,19 +69,27 @@ def are_conclusive(marks: Marks | None) -> bool:
     return bool(marks and marks.left and marks.has_recording is not None)
 
 
-def mark_names(owner: Literal["backup", "recorder"], schedule: str) -> MarkNames:
-    """Return the names for a schedule's backups or for its recorder. For manual backups, `schedule` is ""."""
+def mark_names(owner: Literal["backup", "recorder"], schedule: str, cluster_id: str) -> MarkNames:
+    """Return the names for a schedule's backups or for its recorder. For manual backups, `schedule` is "".
+
+    The key has etcd's cluster ID in hexadecimal, because `etcdctl make-mirror` would copy it to another etcd.
+    """
     digest = hashlib.sha256(f"externaletcd.io/{owner}/{schedule}".encode()).digest()
     first = int.from_bytes(digest[:8]) >> 2  # The IDs are positive, like those that etcd chooses.
-    return MarkNames(lease_ids=(first + 1, first + 2, first + 3), key=f"{KEY_PREFIX}{owner}:{schedule}".encode())
+    key = f"{KEY_PREFIX}{cluster_id}:{owner}:{schedule}"
+    return MarkNames(lease_ids=(first + 1, first + 2, first + 3), key=key.encode())
 
 
 def is_mark_key(key: bytes) -> bool:
     return key.startswith(_ENCODED_KEY_PREFIX)
 
 
-def is_recorder_mark_key(key: bytes) -> bool:
-    return key.startswith(_ENCODED_KEY_PREFIX + b"recorder:")
+def is_recorder_mark_key(key: bytes, cluster_id: str) -> bool:
+    return key.startswith(f"{KEY_PREFIX}{cluster_id}:recorder:".encode())
+
+
+def is_key_mark(mark: int) -> bool:
+    return mark > MAX_LEASE_MARK
 
 
 def parse_key_mark(value: bytes) -> int:

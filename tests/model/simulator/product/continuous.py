@@ -75,7 +75,7 @@ class SteppedRecorder(Recorder):
         timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
         if not self.was_connected:
             await self._resume(reader, timeline, oldest_revision, data.revision)
-        cutter = self._cutter_for(timeline, oldest_revision, data.revision, await reader.read_mark(self._mark_names))
+        cutter = await self._cutter_for(reader, timeline, oldest_revision, data.revision)
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:

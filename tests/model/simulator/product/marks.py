@@ -27,10 +27,10 @@ class MarkReader:
     async def has_alarm(self) -> bool:
         return bool(self.data.applied.alarms)
 
-    async def read_mark(self, names: MarkNames) -> int:
+    async def read_mark(self, names: MarkNames, *_: int) -> int:
         return self.marks.get(names.lease_ids[0], 0)
 
-    async def advance_mark(self, names: MarkNames, expected: int, now_seconds: float, **_: bool) -> Marks:
+    async def advance_mark(self, names: MarkNames, expected: int, now_seconds: float, **_: int) -> Marks:
         marks = Marks(expected=expected, found=await self.read_mark(names))
         if self.data.applied.alarms or marks.is_missing:
             return marks

@@ -348,7 +348,7 @@ def history_with_heartbeats(writes: Writes) -> History:
 
 
 def recorder_mark(mark: int) -> Buckets:
-    lease_id = mark_names("recorder", "auto").lease_ids[1]
+    lease_id = mark_names("recorder", "auto", "1f").lease_ids[1]
     return {b"lease": {lease_id.to_bytes(8, "big"): encode_fields({1: lease_id, 2: mark})}}
 
 

@@ -14,7 +14,9 @@ from etcd_operator.core.backup.succession import (
     find_lost_marks,
     restorable_series,
 )
-from etcd_operator.core.etcd.marks import Marks
+from etcd_operator.core.etcd.marks import Marks, next_mark
+
+KEY_MARK = next_mark(0, 1_800_000_000, is_key=True)
 
 
 def contents(revision: int, keys: int = 100, **changes: Any) -> Contents:
@@ -110,6 +112,21 @@ def test_overlapping_backups_can_leave_their_marks_in_either_order(found: int, l
     slow, fast = marked(200, (35, 36), found=20, left=30), marked(100, (30, 31), found=10, left=20)
     later = marked(300, (60, 61), expected=20, found=found, left=0)
     assert [item.revision for item in find_lost_marks([slow, fast, later], [])] == lost
+
+
+@pytest.mark.parametrize(
+    ("found", "created_at_revision", "lost"),
+    [(0, 250, []), (0, 150, [200]), (KEY_MARK - 1, 250, [200])],
+    ids=["all keys deleted", "older keys remain", "older key mark"],
+)
+def test_mark_that_was_deleted_with_all_keys_shows_no_rollback(
+    found: int, created_at_revision: int, lost: list[int]
+) -> None:
+    earlier = marked(200, (30, 31), found=0, left=KEY_MARK)
+    later = marked(300, (60, 61), expected=KEY_MARK, found=found, left=0)
+    later = replace(later, key_ages=KeyAges.of([created_at_revision] * 100))
+    assert [item.revision for item in find_lost_marks([earlier, later], [])] == lost
+    assert lost or compare_backups([earlier, later]).held == (earlier,)
 
 
 def test_missing_mark_counts_although_the_clock_was_set_back() -> None:

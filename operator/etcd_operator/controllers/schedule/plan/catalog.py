@@ -106,7 +106,7 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     if lost := _find_loss_after(observed, pause.held):  # The held backup itself may have none of the lost writes.
         cause = (
             f"etcd seems to have lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its "
-            "volumes were rolled back, or a client has revoked the leases that serve as marks."
+            "volumes were rolled back, or a client has removed the marks of the backups."
         )
         remedy = "To get them back, restore that revision from the store that has it."
     if not pause.stored:
