@@ -292,6 +292,23 @@ async def test_recorder_catches_up_on_a_deletion_of_all_keys_during_an_alarm(lab
     assert await lab.restore_to(Target(revision=before[0])) == before
 
 
+async def test_mark_counts_as_lost_if_the_search_for_it_hangs(lab: Lab) -> None:
+    async def hang(*_: object) -> AsyncIterator[None]:
+        await asyncio.Event().wait()
+        yield
+
+    await enable_access_control(lab)
+    await lab.put(b"key")
+    backup = await lab.back_up()
+    await delete_all_keys(lab)
+    arguments = await lab.mark_names("backup"), marks_of(backup).left, backup.revision
+    async with HistoryReader(lab.endpoint) as reader:
+        assert await reader.read_mark(*arguments) == marks_of(backup).left
+        lab.monkeypatch.setattr(reader, "_watch_revisions", hang)
+        lab.monkeypatch.setattr("etcd_operator.clients.etcd.history._SEARCH_TIMEOUT_SECONDS", 0.1)
+        assert await reader.read_mark(*arguments) == 0
+
+
 async def test_mirror_of_another_cluster_changes_no_mark(lab: Lab) -> None:
     await enable_access_control(lab)
     await lab.put(b"key")

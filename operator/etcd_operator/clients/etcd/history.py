@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
-from contextlib import aclosing, contextmanager
+from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple, Self
 
@@ -37,8 +37,9 @@ _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _TIMEOUT_SECONDS: Final = 5.0
 #: etcd visits each key of its index to count them.
 _COUNT_TIMEOUT_SECONDS: Final = 25.0
-#: A mark follows its revision within one batch, so this limits only the search for one that a rollback has removed.
+#: A mark follows its revision within one batch, so these limit only the search for one that a rollback has removed.
 _MAX_SEARCHED_REVISIONS: Final = 100_000
+_SEARCH_TIMEOUT_SECONDS: Final = 10.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -199,19 +200,17 @@ class HistoryReader:
             return stored.mark
         start = max(since_revision, await self.oldest_revision(revision))
         mark = max(stored.mark, (await self._read_key(key, start)).mark)
-        if mark >= expected or start == revision:
+        last_revision = min(revision, since_revision + _MAX_SEARCHED_REVISIONS)
+        if mark >= expected or start >= last_revision:
             return mark
-        # The key can have been written and deleted after `start`.
-        last_revision = min(revision, start + _MAX_SEARCHED_REVISIONS)
-        try:
-            async with asyncio.timeout(_COUNT_TIMEOUT_SECONDS):
-                async with aclosing(self._watch_revisions(cluster_id, start + 1)) as revisions:
-                    async for events in revisions:
-                        mark = max((mark, *(parse_key_mark(item.kv.value) for item in events if item.kv.key == key)))
-                        if mark >= expected or events[0].kv.mod_revision >= last_revision:
-                            break
-        except TimeoutError:
-            raise EtcdError(ErrorKind.TIMEOUT, "the watch receives no events") from None
+        # The key can have been written and deleted after `start`. A mark that is not found in time counts as lost.
+        with suppress(TimeoutError):
+            revisions = self._watch_revisions(cluster_id, start + 1)
+            async with asyncio.timeout(_SEARCH_TIMEOUT_SECONDS), aclosing(revisions):
+                async for events in revisions:
+                    mark = max((mark, *(parse_key_mark(item.kv.value) for item in events if item.kv.key == key)))
+                    if mark >= expected or events[0].kv.mod_revision >= last_revision:
+                        break
         return mark
 
     async def _put_mark(self, key: bytes, mark: int, mod_revision: int) -> int:

@@ -88,15 +88,17 @@ class Contents:
             return False
         if 0 < self.marks.left <= earlier.marks.found:
             return False  # Clocks that differ have reversed the order of the two.
-        if is_key_mark(earlier.marks.newest) and not is_key_mark(self.marks.found) and self._has_no_key_of(earlier):
+        if is_key_mark(earlier.marks.newest) and not is_key_mark(self.marks.found) and self._has_lost_all_keys(earlier):
             return False  # A client has deleted the mark with all other keys. The earlier backup is held for that.
         # Backups that overlap can leave their marks in either order.
         has_followed = bool(earlier.completed_at and self.started_at and earlier.completed_at < self.started_at)
         was_left_before = has_followed or earlier.marks.newest <= self.marks.expected
         return was_left_before and self.marks.found < earlier.marks.newest
 
-    def _has_no_key_of(self, earlier: "Contents") -> bool:
-        return bool(self.key_ages and earlier.revision and self.key_ages.max_keys_from(earlier.revision) == 0)
+    def _has_lost_all_keys(self, earlier: "Contents") -> bool:
+        """Return whether the earlier backup has keys without a lease, and none of them is left."""
+        remaining = self.key_ages.max_keys_from(_revision(earlier)) if self.key_ages else None
+        return remaining == 0 and self.has_replaced_keys(earlier)
 
     def precedes(self, lost: LostRevision) -> bool:
         """Return whether this backup was taken from that etcd cluster before it lost the revision."""

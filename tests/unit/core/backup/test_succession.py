@@ -129,6 +129,12 @@ def test_mark_that_was_deleted_with_all_keys_shows_no_rollback(
     assert lost or compare_backups([earlier, later]).held == (earlier,)
 
 
+def test_missing_key_mark_counts_if_all_keys_have_leases() -> None:
+    earlier = replace(marked(200, (30, 31), found=0, left=KEY_MARK), key_ages=KeyAges.of([]))
+    later = replace(marked(300, (60, 61), expected=KEY_MARK, found=0, left=0), key_ages=KeyAges.of([]))
+    assert [item.revision for item in find_lost_marks([earlier, later], [])] == [200]
+
+
 def test_missing_mark_counts_although_the_clock_was_set_back() -> None:
     first, second = marked(200, (30, 31), found=10, left=20), marked(300, (5, 6), expected=20, found=10, left=0)
     assert [item.revision for item in find_lost_marks([first, second], [])] == [200]
