@@ -21,6 +21,7 @@ from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import Fork, Origin
 from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.etcd.options import minor
 from integration.continuous import Lab, continuous_lab
@@ -70,7 +71,7 @@ async def assert_equal_with_history(lab: Lab, base: BackupManifest, revision: in
 async def assert_same_keys_and_leases(lab: Lab, result: dict[str, Any], replica: Endpoint) -> None:
     contents = await lab.contents()
     assert await lab.contents(endpoint=replica) == contents
-    assert (result["revision"], result["keys"]) == (contents[0], len(contents[1]))
+    assert (result["revision"], result["keys"]) == (contents[0], sum(not is_mark_key(key) for key, *_ in contents[1]))
     attached = {lease: facts for lease, facts in (await read_leases(lab, lab.endpoint)).items() if facts[1]}
     assert await read_leases(lab, replica) == attached
 
@@ -200,7 +201,8 @@ async def test_users_come_from_the_base(lab: Lab) -> None:
             assert sorted(users.users) == ["root", "tenant"]
             assert "reader" in roles.roles
             assert (await lab.etcd.client.auth_status(replica)).enabled
-        await assert_equal_at_present(lab, base)
+        await lab.wait_until_stored()
+    await assert_equal_at_present(lab, base)  # The recorder would add its marks to the writes of the comparison.
 
 
 async def restore_source(
