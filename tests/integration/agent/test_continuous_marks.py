@@ -43,15 +43,13 @@ async def enable_access_control(lab: Lab) -> Endpoint:
     """Return the endpoint of a tenant that may read all keys, and write those under its own prefix."""
     permissions = Permission.for_prefix("", Access.READ), Permission.for_prefix("/tenant/", Access.READ_WRITE)
     for change in (
-        AuthChange(Action.ADD_USER, "root"),
-        AuthChange(Action.GRANT_ROLE, "root", "root"),
         AuthChange(Action.ADD_ROLE, "tenant", "tenant"),
         *(AuthChange(Action.GRANT_PERMISSION, "tenant", "tenant", permission) for permission in permissions),
         AuthChange(Action.ADD_USER, "tenant"),
         AuthChange(Action.GRANT_ROLE, "tenant", "tenant"),
-        AuthChange(Action.ENABLE),
     ):
         await lab.etcd.client.change_auth(lab.endpoint, change)
+    await lab.etcd.enable_auth()
     leaf = issue_test_certificate(lab.etcd.client_ca, "tenant", server=False)
     assert lab.endpoint.tls is not None
     return replace(lab.endpoint, tls=replace(lab.endpoint.tls, cert=leaf.cert_pem, key=leaf.key_pem))
