@@ -1433,10 +1433,6 @@ spec:
                               description: Whether its data was recently copied from one Kubernetes cluster to another,
                                 as in a drill or a failover.
                               type: boolean
-                            mayBeReplaced:
-                              description: Whether a restore or rollback was announced for this data, and the store
-                                does not show its outcome.
-                              type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
                               type: boolean
@@ -1486,10 +1482,6 @@ spec:
                             mayBeDrill:
                               description: Whether its data was recently copied from one Kubernetes cluster to another,
                                 as in a drill or a failover.
-                              type: boolean
-                            mayBeReplaced:
-                              description: Whether a restore or rollback was announced for this data, and the store
-                                does not show its outcome.
                               type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
@@ -1543,28 +1535,6 @@ spec:
                       total:
                         description: For a sample, the number of all keys that have no lease. Omitted if they could
                           not be counted.
-                        type: integer
-                    type: object
-                  lostRevision:
-                    description: End of the recorded writes, if this backup has found that etcd has lost them.
-                    maxLength: 512
-                    type: string
-                  marks:
-                    description: Marks that show whether etcd has lost the writes of an earlier backup. Omitted
-                      if unknown.
-                    properties:
-                      expected:
-                        description: Mark that etcd had after the schedule's previous backup, or 0 without a schedule.
-                        type: integer
-                      found:
-                        description: Mark that etcd had before this backup, or 0.
-                        type: integer
-                      hasRecording:
-                        description: Whether the store had recorded writes. Omitted if the backup could not compare
-                          their mark with etcd's.
-                        type: boolean
-                      left:
-                        description: Mark that this backup left, or 0.
                         type: integer
                     type: object
                 type: object
@@ -2298,10 +2268,7 @@ spec:
                   rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet, isSet)'
               suspend:
                 default: false
-                description: 'If true, no new backups start, and no revisions are recorded.
-
-
-                  A restore is still announced in the store, but continues if that fails.'
+                description: If true, no new backups start, and no revisions are recorded.
                 type: boolean
               timeZone:
                 default: UTC
@@ -2426,10 +2393,6 @@ spec:
               internal:
                 description: 'Working state of the operator. Do not use it: its fields can change in any release.'
                 properties:
-                  announcement:
-                    description: File with which that test has told the store about the cluster's spec.bootstrap.from.
-                    maxLength: 512
-                    type: string
                   catalog:
                     description: What that test found in the store. Omitted once a later backup has listed the store.
                     properties:
@@ -2462,10 +2425,6 @@ spec:
                             mayBeDrill:
                               description: Whether its data was recently copied from one Kubernetes cluster to another,
                                 as in a drill or a failover.
-                              type: boolean
-                            mayBeReplaced:
-                              description: Whether a restore or rollback was announced for this data, and the store
-                                does not show its outcome.
                               type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.
@@ -2516,10 +2475,6 @@ spec:
                             mayBeDrill:
                               description: Whether its data was recently copied from one Kubernetes cluster to another,
                                 as in a drill or a failover.
-                              type: boolean
-                            mayBeReplaced:
-                              description: Whether a restore or rollback was announced for this data, and the store
-                                does not show its outcome.
                               type: boolean
                             needsReplay:
                               description: Whether the point includes writes that were recorded after the backup.

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 import grpc.aio
 import pytest
@@ -44,7 +44,6 @@ from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderTask, ReplayTestTask
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.continuous.windows import Target
-from etcd_operator.core.etcd.marks import MarkNames, is_mark_key, mark_names
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, SCRATCH_ADDRESS, SCRATCH_SNAPSHOT, SCRATCH_TLS
 from integration.etcd_processes import LocalEtcd, etcd_program, free_ports, local_etcd
@@ -93,8 +92,11 @@ class Lab:
     async def delete(self, prefix: bytes) -> None:
         await self.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=prefix, range_end=prefix + b"\xff"))
 
-    async def grant(self, seconds: int) -> int:
-        return int((await self.call(rpc.LeaseStub, "LeaseGrant", rpc.LeaseGrantRequest(TTL=seconds))).ID)
+    async def grant(self, seconds: int, lease_id: int = 0) -> int:
+        return int((await self.call(rpc.LeaseStub, "LeaseGrant", rpc.LeaseGrantRequest(TTL=seconds, ID=lease_id))).ID)
+
+    async def revoke(self, lease_id: int) -> None:
+        await self.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id))
 
     async def compact(self, revision: int) -> None:
         await self.call(rpc.KVStub, "Compact", rpc.CompactionRequest(revision=revision, physical=True))
@@ -108,7 +110,7 @@ class Lab:
             if action < 0.15:
                 await self.delete(keys[0][: source.randint(2, 3)])
             elif action < 0.2:
-                await self.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease))
+                await self.revoke(lease)
                 lease = await self.grant(600)
             else:
                 await self.put(*keys, value=source.randbytes(20), lease=lease if action < 0.5 else 0)
@@ -118,6 +120,15 @@ class Lab:
         response = await self.call(rpc.KVStub, "Range", request, endpoint)
         pairs = [(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease) for kv in response.kvs]
         return revision or response.header.revision, pairs
+
+    async def leases(self, endpoint: Endpoint | None = None) -> dict[int, tuple[int, list[bytes]]]:
+        """Return the granted TTL and the keys of each lease."""
+        leases = {}
+        for lease in (await self.call(rpc.LeaseStub, "LeaseLeases", rpc.LeaseLeasesRequest(), endpoint)).leases:
+            request = rpc.LeaseTimeToLiveRequest(ID=lease.ID, keys=True)
+            response = await self.call(rpc.LeaseStub, "LeaseTimeToLive", request, endpoint)
+            leases[lease.ID] = (response.grantedTTL, sorted(response.keys))
+        return leases
 
     # --- Its volume
 
@@ -151,13 +162,13 @@ class Lab:
         clock: Callable[[], float] = time.time,
         connect: Callable[[], BackupStore] | None = None,
         history: tuple[str, ...] = (),
-        *,
-        waits: bool = True,
+        tag_key: str = "d1",
     ) -> AsyncIterator[Recorder]:
-        """Run a recorder. With `waits`, first wait until it has caught up."""
+        """Run a recorder, and wait until it has caught up."""
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
+            tag_key=tag_key,
             address=self.endpoint.address,
             certificate=self.certificate(),
             recipients=recipients,
@@ -171,8 +182,7 @@ class Lab:
             return running.report().idle is not None
 
         async with _running(running.run()):
-            if waits:
-                await until(is_current)
+            await until(is_current)
             yield running
 
     async def wait_until_stored(self, revision: int = 0) -> int:
@@ -185,14 +195,11 @@ class Lab:
         await until(is_stored)
         return revision
 
-    async def mark_names(self, owner: Literal["backup", "recorder"]) -> MarkNames:
-        return mark_names(owner, SCHEDULE, hex_id((await self.etcd.client.status(self.endpoint)).cluster_id))
-
     async def stored_lost_revisions(self) -> list[int]:
         recording = await read_recording(self.store, SCHEDULE)
         return [lost.revision for lost in lost_revisions(marker.entry for marker in recording.history)]
 
-    async def back_up(self, schedule: str = SCHEDULE, last_mark: int = 0) -> BackupManifest:
+    async def back_up(self, schedule: str = SCHEDULE) -> BackupManifest:
         self.backup_count += 1
         name = scheduled_name(schedule, datetime.now(UTC) + timedelta(minutes=self.backup_count))
         task = Task(
@@ -205,7 +212,6 @@ class Lab:
             certificate=self.certificate(),
             verify="Restore",
             schedule=schedule,
-            last_mark=last_mark,
         )
         await save(task, self.store, self.etcd.client, Progress())
         return await restorable_manifest(self.store, name)
@@ -230,9 +236,7 @@ class Lab:
             contents = await self.contents(endpoint=endpoint)
         # If the base has the revision, the result is its manifest, which has only bounds.
         assert result["revision"] <= contents[0] <= result["latest_revision"]
-        assert result["revision"] < contents[0] or result["keys"] == sum(
-            not is_mark_key(key) for key, *_ in contents[1]
-        )
+        assert result["revision"] < contents[0] or result["keys"] == len(contents[1])
         return contents
 
     @contextlib.asynccontextmanager

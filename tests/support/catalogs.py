@@ -5,7 +5,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Acceptance, Fork, Origin
@@ -68,29 +67,12 @@ def markers(history: Iterable[str], cluster: str = "a") -> tuple[HistoryMarker, 
     return tuple(HistoryMarker(namespace="ns", cluster=cluster, entry=entry) for entry in history)
 
 
-def catalog(*contents: StoredBackup | Span | HistoryMarker | Announcement) -> Catalog:
+def catalog(*contents: StoredBackup | Span | HistoryMarker) -> Catalog:
     backups = sorted((item for item in contents if isinstance(item, StoredBackup)), key=lambda item: item.time)
     spans = [item for item in contents if isinstance(item, Span)]
     files = [item.name for item in contents if isinstance(item, HistoryMarker)]
     recording = Recording().with_files(files).with_spans(spans)
-    announcements = tuple(item for item in contents if isinstance(item, Announcement))
-    return Catalog(
-        backups=tuple(backups), announcements=announcements, recordings={"s": recording} if spans or files else {}
-    )
-
-
-def announced(cluster_id: str = "a1", minute: int = 89, cluster: str = "ns/a", **fields: Any) -> Announcement:
-    """Return an announcement as a listing finds it. It expires 31 minutes after its request."""
-    announcement = Announcement(
-        request="back-0123abcd",
-        cluster=cluster_digest(cluster),
-        cluster_id=cluster_id,
-        requested_at=at(minute),
-        expires_at=at(minute + 31),
-        **fields,
-    )
-    assert Announcement.parse(announcement.name) == announcement
-    return announcement
+    return Catalog(backups=tuple(backups), recordings={"s": recording} if spans or files else {})
 
 
 def forked(parent: str, revision: int | None, child: str, minute: int, *, replaced: str = "") -> tuple[str, ...]:

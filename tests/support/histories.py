@@ -133,7 +133,6 @@ class History:
         timeline: str = TIMELINE,
         recipients: tuple[str, ...] = (),
         is_timed: bool = True,
-        mark: int = 0,
     ) -> str:
         """Store these revisions, and return the name of the file in the store."""
         encoder = SegmentEncoder(recipients)
@@ -149,7 +148,7 @@ class History:
             owners = next((listed for listed in self.owner_lists if listed.revision >= revision), OwnerRoles(revision))
             encoder.add(Record(change=change, arrived_ms=arrival_ms(revision), lease_ttls=leases, owners=owners))
         times: dict[str, Any] = {"since_ms": arrival_ms(first - 1), "until_ms": arrival_ms(last)} if is_timed else {}
-        span = Span(timeline=timeline, first_revision=first, last_revision=last, mark=mark, **times)
+        span = Span(timeline=timeline, first_revision=first, last_revision=last, **times)
         segment, content = encoder.finish(span)
         await store.put(stored_name(schedule, segment.name), content)
         return stored_name(schedule, segment.name)

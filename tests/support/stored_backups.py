@@ -3,7 +3,6 @@
 import hashlib
 import os
 from collections.abc import AsyncGenerator
-from contextlib import nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
 from types import SimpleNamespace
@@ -16,25 +15,10 @@ from etcd_operator.agent.backup.source import SnapshotSource
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.etcd.marks import Marks
 
 _PAGE_BYTES = 512
-
-
-class _MarkedEtcd(nullcontext["_MarkedEtcd"]):
-    """An etcd that has the mark of the previous backup, and none of a recorder."""
-
-    def __init__(self) -> None:
-        super().__init__(self)
-
-    async def advance_mark(self, *_: object, **__: object) -> Marks:
-        return Marks(expected=888_000_000, found=888_014_400, left=888_014_400)
-
-    async def read_mark(self, *_: object) -> int:
-        return 0
 
 
 async def save_backup(
@@ -67,7 +51,6 @@ async def save_backup(
             compacted_revision=0,
             keys=keys,
             read_key_ages=read_key_ages,
-            connect=lambda: cast(HistoryReader, _MarkedEtcd()),
             confirmed=True,
             hash=None,
             first=database,

@@ -46,9 +46,6 @@ def _build_parser() -> argparse.ArgumentParser:
     check.add_argument("--needs-deletion", action="store_true", help="Fail if the store refuses the deletion.")
     check.add_argument("--schedule", default="", help="Also report the histories that concern this schedule.")
     check.add_argument("--cluster", default="", metavar="NAMESPACE/NAME", help="The schedule's EtcdCluster.")
-    check.add_argument("--announce", default="", metavar="FILE", help="Also write this announcement of a restore.")
-    announce = add("announce", "restore.announce:main", "Tell a store that a restore is about to replace data.")
-    announce.add_argument("name", help="Name of the file.")
 
     receive = add("receive", "restore.receive:main", "Store a file that is sent to standard input.")
     receive.add_argument("path", type=Path, help="Destination of the file.")

@@ -82,28 +82,11 @@ class KeyAgesStatus(ApiModel):
     """For a sample, the number of all keys that have no lease. Omitted if they could not be counted."""
 
 
-class MarksStatus(ApiModel):
-    """Marks in etcd. A mark is a counter that a rollback of the volumes lowers."""
-
-    expected: int = 0
-    """Mark that etcd had after the schedule's previous backup, or 0 without a schedule."""
-    found: int = 0
-    """Mark that etcd had before this backup, or 0."""
-    left: int = 0
-    """Mark that this backup left, or 0."""
-    has_recording: bool | None = None
-    """Whether the store had recorded writes. Omitted if the backup could not compare their mark with etcd's."""
-
-
 class BackupInternal(ApiModel):
     """What a backup tells its schedule and later restores."""
 
     key_ages: KeyAgesStatus | None = None
     """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
-    marks: MarksStatus | None = None
-    """Marks that show whether etcd has lost the writes of an earlier backup. Omitted if unknown."""
-    lost_revision: ShortText | None = None
-    """End of the recorded writes, if this backup has found that etcd has lost them."""
     catalog: CatalogSummary | None = None
     """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
 

@@ -27,8 +27,6 @@ class StoredPoint(ApiModel):
     """Whether the point includes writes that were recorded after the backup."""
     inherited: bool | None = None
     """Whether the history has stored nothing, so that the point is the one that it started with."""
-    may_be_replaced: bool | None = None
-    """Whether a restore or rollback was announced for this data, and the store does not show its outcome."""
     may_be_drill: bool | None = None
     """Whether its data was recently copied from one Kubernetes cluster to another, as in a drill or a failover."""
 

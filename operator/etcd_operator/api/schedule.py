@@ -93,10 +93,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     starting_deadline: _ScheduleDuration | None = None
     """Maximum delay after the scheduled time before a run is skipped. If omitted, there is no deadline."""
     suspend: bool = False
-    """If true, no new backups start, and no revisions are recorded.
-
-    A restore is still announced in the store, but continues if that fails.
-    """
+    """If true, no new backups start, and no revisions are recorded."""
     max_backup_age: _ScheduleDuration | None = None
     """Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
@@ -139,8 +136,6 @@ class ScheduleInternal(ApiModel):
 
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
-    announcement: ShortText | None = None
-    """File with which that test has told the store about the cluster's spec.bootstrap.from."""
     catalog: CatalogSummary | None = None
     """What that test found in the store. Omitted once a later backup has listed the store."""
 

@@ -21,22 +21,17 @@ from devtools.s3_server import S3Server
 from etcd_operator.agent.catalog.listing import print_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous import recorder
-from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.continuous.prune import prune
-from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader
-from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
@@ -115,7 +110,7 @@ async def test_time_selects_the_last_revision_before_it(lab: Lab) -> None:
 async def test_revision_with_more_events_than_etcd_allows_is_not_split(lab: Lab) -> None:
     async with lab.recording():
         await lab.back_up()
-        for batch in range(30):  # The deletion exceeds max-txn-ops, and arrives in several fragments.
+        for batch in range(30):  # The deletion exceeds max-txn-ops and max-request-bytes.
             await lab.put(*(b"many/%d/%d/" % (batch, index) + bytes(1000) for index in range(100)))
         await lab.delete(b"many/")
         last = await lab.put(b"after")
@@ -148,16 +143,23 @@ async def test_overlapping_recorders_and_a_restart_leave_no_gap(lab: Lab) -> Non
     assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
-async def test_time_while_no_recorder_ran_is_refused(lab: Lab) -> None:
+@pytest.mark.parametrize("seconds", [0, 60], ids=["short", "long"])
+async def test_time_while_no_recorder_ran_is_restorable_only_in_a_short_interruption(lab: Lab, seconds: int) -> None:
     async with lab.recording():
         await lab.back_up()
         await asyncio.sleep(2.1)
+        before = await lab.wait_until_stored(await lab.put(b"before"))
     missed = await lab.put(b"missed")
     await asyncio.sleep(1.1)
-    time = datetime.now(UTC)
-    async with lab.recording():
+    target = Target(time=datetime.now(UTC))
+    await lab.put(b"after the target")
+    async with lab.recording(clock=lambda: time.time() + seconds):
         await asyncio.sleep(2.1)
-    assert "nearest restorable points are" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RESTORABLE)
+    if seconds:
+        assert "nearest restorable points are" in await refusal(lab, target, ErrorCode.TARGET_NOT_RESTORABLE)
+    else:
+        assert await lab.restore_to(target) == await lab.contents(before)
+        assert (await lab.select(target))["time"] < timestamp(target.time)
     assert await lab.restore_to(Target(revision=missed)) == await lab.contents(missed)
 
 
@@ -196,7 +198,7 @@ async def test_encrypted_segments_need_the_key(lab: Lab) -> None:
     await lab.etcd.enable_auth()
     async with lab.recording(recipients=(RECIPIENT,)):
         await lab.back_up()
-        last = await lab.wait_until_stored(await lab.put(b"secret") + 1)  # The recorder's mark follows the write.
+        last = await lab.wait_until_stored(await lab.put(b"secret"))
     assert all(path.read_bytes().startswith(b"age-") for path in lab.segment_folder.iterdir())
     await refusal(lab, Target(), ErrorCode.DECRYPTION_KEY_MISSING)
     lab.mount_identity(IDENTITY)
@@ -321,7 +323,7 @@ async def test_pruning_keeps_what_the_remaining_base_needs(lab: Lab) -> None:
     (span,) = [span for span in (await read_recording(lab.store, SCHEDULE)).spans if span.is_timed]
     await prune(PruneTask(schedule=SCHEDULE, timeline=span.timeline, revision=base.revision), lab.store)
     (remaining,) = (await read_recording(lab.store, SCHEDULE)).spans
-    assert (remaining.first_revision, remaining.last_revision) == (base.revision - 1, last)
+    assert (remaining.first_revision, remaining.last_revision) == (base.revision, last)
     assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
@@ -397,17 +399,12 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     async with lab.recording():
         await record_abandoned_history(lab)
     await lab.roll_back_volume()
-    (free_id, *_) = set((await lab.mark_names("recorder")).lease_ids) - set(
-        await lab.etcd.client.lease_ids(lab.endpoint)
-    )
-    forged = rpc.LeaseGrantRequest(ID=free_id, TTL=9 * 10**9)
-    await lab.call(rpc.LeaseStub, "LeaseGrant", forged)  # This hides the rollback from all but the replay.
     for number in range(5):
         await lab.put(b"new-%d" % number)
         if has_new_base and number == 0:
             await asyncio.sleep(1.1)
             await lab.back_up()
-    async with lab.recording():
+    async with lab.recording(tag_key="d2"):  # It cannot check the tags of its predecessor.
         await lab.wait_until_stored()
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
@@ -447,171 +444,6 @@ async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: 
         recorded,
         [recorded],
     )
-
-
-@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
-@pytest.mark.parametrize("is_compacted", [False, True])
-async def test_new_recorder_notices_a_rollback_with_the_same_last_write(lab: Lab, is_compacted: bool) -> None:
-    await lab.back_up()
-    await lab.save_volume()
-    async with lab.recording():
-        await lab.put(b"abandoned")
-        recorded = await lab.wait_until_stored(await lab.put(b"heartbeat"))
-    await lab.roll_back_volume()
-    for key in (b"new", b"heartbeat", b"later"):
-        revision = await lab.put(key)
-    if is_compacted:
-        await lab.compact(revision)
-    async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"last"))
-    recording = await read_recording(lab.store, SCHEDULE)
-    assert (recording.reach(recording.spans[0].timeline, 1), await lab.stored_lost_revisions()) == (
-        recorded,
-        [recorded],
-    )
-
-
-@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
-async def test_backup_finds_the_last_mark_unless_the_volume_was_rolled_back(lab: Lab) -> None:
-    first = await lab.back_up()
-    await lab.save_volume()
-    assert first.marks is not None
-    second = await lab.back_up(last_mark=first.marks.left)
-    assert second.marks is not None
-    assert (second.revision, second.marks.found) == (first.revision, first.marks.left)
-    assert second.marks.left > first.marks.left
-
-    await lab.roll_back_volume()
-    await lab.back_up("other")
-    missing = Marks(expected=second.marks.left, found=first.marks.left, has_recording=False)
-    for _ in range(2):
-        assert (await lab.back_up(last_mark=second.marks.left)).marks == missing
-
-
-async def test_backup_notices_that_etcd_has_lost_recorded_writes(lab: Lab) -> None:
-    async with lab.recording():
-        await record_abandoned_history(lab)
-        recorded = await lab.wait_until_stored()
-    assert not (await lab.back_up()).lost_revision
-    await lab.roll_back_volume()
-    for number in range(5):
-        await lab.put(b"new-%d" % number)
-    backup = await lab.back_up()
-    assert [(lost.revision, lost.entry) for lost in lost_revisions(backup.history)] == [
-        (recorded, backup.lost_revision)
-    ]
-
-
-@pytest.mark.parametrize("schedule", [SCHEDULE, "other"])
-async def test_recorder_does_not_continue_a_lost_backup_with_the_same_last_write(lab: Lab, schedule: str) -> None:
-    async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"common"))
-    await lab.save_volume()
-    for key in (b"abandoned", b"heartbeat"):
-        await lab.put(key)
-    base = await lab.back_up(schedule)
-    await lab.roll_back_volume()
-    for key in (b"new", b"heartbeat", b"later"):
-        await lab.put(key)
-    async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"last"))
-    recording = await read_recording(lab.store, SCHEDULE)
-    assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
-    assert await lab.stored_lost_revisions() == [base.revision]
-
-
-@pytest.mark.parametrize("is_old", [False, True])
-async def test_new_recording_does_not_continue_a_lost_backup(lab: Lab, is_old: bool) -> None:
-    await lab.save_volume()
-    for key in (b"abandoned", b"heartbeat", b"heartbeat"):
-        await lab.put(key)
-    base = await lab.back_up()
-    await lab.roll_back_volume()
-    for key in (b"new", b"heartbeat") if is_old else (b"new", b"heartbeat", b"heartbeat"):
-        await lab.put(key)
-
-    async def has_noticed() -> bool:
-        return bool(await lab.stored_lost_revisions())
-
-    async def pass_lost_revision() -> None:
-        await until(has_noticed)
-        for _ in range(2):
-            await lab.put(b"heartbeat")
-
-    writes = asyncio.create_task(pass_lost_revision())
-    async with lab.recording(clock=lambda: time.time() + is_old * 86400):
-        await writes
-        await lab.wait_until_stored()
-    recording = await read_recording(lab.store, SCHEDULE)
-    assert recording.reach(recording.spans[0].timeline, base.revision) == base.revision
-    assert await lab.stored_lost_revisions() == [base.revision]
-
-
-@pytest.mark.parametrize("lab", VERSIONS, indirect=True)
-@pytest.mark.parametrize("lost", ["segments", "base"])
-@pytest.mark.parametrize("difference", ["put", "deletion"])
-async def test_replay_does_not_join_a_base_without_marks_to_another_history(
-    lab: Lab, lost: str, difference: str
-) -> None:
-    async def fail(*_: object, **__: object) -> None:
-        return None
-
-    async def write(first_key: bytes) -> int:
-        if difference == "put":
-            await lab.put(first_key)
-        else:
-            end = b"common-3" if first_key == b"backed up" else b""
-            await lab.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=b"common-1", range_end=end))
-        return [await lab.put(b"heartbeat") for _ in range(2)][-1]
-
-    async def record() -> int:
-        async with lab.recording():
-            await write(b"recorded")
-            return await lab.wait_until_stored(await lab.put(b"later"))
-
-    async def back_up() -> BackupManifest:
-        await lab.compact(await write(b"backed up"))
-        return await lab.back_up()
-
-    lab.monkeypatch.setattr("etcd_operator.agent.backup.save.advance_mark", fail)
-    await lab.put(b"common-1", b"common-2")
-    async with lab.recording():
-        await lab.wait_until_stored(await lab.put(b"recorded in both"))
-    await lab.save_volume()
-    if lost == "segments":
-        recorded = await record()
-        await lab.roll_back_volume()
-        base = await back_up()
-    else:
-        base = await back_up()
-        await lab.roll_back_volume()
-        await write(b"recorded")
-        async with lab.recording():
-            recorded = await lab.wait_until_stored(await lab.put(b"later"))
-    with pytest.raises(AgentError, match="another history"):
-        await fetch(lab.store, base.name, lab.folder / "merged", target=MergeTarget(revision=recorded))
-
-
-async def test_recorders_that_overlap_report_no_rollback_and_leave_two_leases(lab: Lab) -> None:
-    async with lab.recording():
-        for _ in range(4):
-            async with lab.recording() as second:
-                for _ in range(10):
-                    await lab.put(b"key")
-                    await asyncio.sleep(0.1)
-                assert not second.report().problem
-        await lab.wait_until_stored()
-    assert await lab.stored_lost_revisions() == []
-    assert len(await lab.etcd.client.lease_ids(lab.endpoint)) == 2
-
-
-async def test_recorder_leaves_no_mark_if_etcd_has_lost_the_last_one(lab: Lab) -> None:
-    async with lab.recording():
-        recorded = await lab.wait_until_stored(await lab.put(b"recorded"))
-        for lease_id in await lab.etcd.client.lease_ids(lab.endpoint):
-            await lab.call(rpc.LeaseStub, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id))
-        await lab.wait_until_stored(await lab.put(b"later"))
-    assert await lab.stored_lost_revisions() == [recorded]
 
 
 async def test_new_recorder_notices_a_rollback_after_which_another_key_was_deleted(lab: Lab) -> None:

@@ -21,7 +21,6 @@ from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import Fork, Origin
 from etcd_operator.core.catalog.selection import Query
-from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.etcd.options import minor
 from integration.continuous import Lab, continuous_lab
@@ -45,16 +44,6 @@ async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.F
         yield created
 
 
-async def read_leases(lab: Lab, endpoint: Endpoint) -> dict[int, tuple[int, list[bytes]]]:
-    """Return the granted TTL and the keys of each lease."""
-    leases = {}
-    for lease in (await lab.call(rpc.LeaseStub, "LeaseLeases", rpc.LeaseLeasesRequest(), endpoint)).leases:
-        request = rpc.LeaseTimeToLiveRequest(ID=lease.ID, keys=True)
-        response = await lab.call(rpc.LeaseStub, "LeaseTimeToLive", request, endpoint)
-        leases[lease.ID] = (response.grantedTTL, sorted(response.keys))
-    return leases
-
-
 async def read_hash(lab: Lab, endpoint: Endpoint, revision: int) -> tuple[int, int]:
     result = await lab.etcd.client.hash_kv(endpoint, revision, timeout=30)
     return result.hash, result.compact_revision
@@ -71,9 +60,9 @@ async def assert_equal_with_history(lab: Lab, base: BackupManifest, revision: in
 async def assert_same_keys_and_leases(lab: Lab, result: dict[str, Any], replica: Endpoint) -> None:
     contents = await lab.contents()
     assert await lab.contents(endpoint=replica) == contents
-    assert (result["revision"], result["keys"]) == (contents[0], sum(not is_mark_key(key) for key, *_ in contents[1]))
-    attached = {lease: facts for lease, facts in (await read_leases(lab, lab.endpoint)).items() if facts[1]}
-    assert await read_leases(lab, replica) == attached
+    assert (result["revision"], result["keys"]) == (contents[0], len(contents[1]))
+    attached = {lease: facts for lease, facts in (await lab.leases(lab.endpoint)).items() if facts[1]}
+    assert await lab.leases(replica) == attached
 
 
 async def assert_equal_at_present(lab: Lab, base: BackupManifest) -> None:
@@ -201,8 +190,7 @@ async def test_users_come_from_the_base(lab: Lab) -> None:
             assert sorted(users.users) == ["root", "tenant"]
             assert "reader" in roles.roles
             assert (await lab.etcd.client.auth_status(replica)).enabled
-        await lab.wait_until_stored()
-    await assert_equal_at_present(lab, base)  # The recorder would add its marks to the writes of the comparison.
+        await assert_equal_at_present(lab, base)
 
 
 async def restore_source(

@@ -36,7 +36,6 @@ from integration import azurite
 from integration.etcd_processes import free_ports
 from integration.seaweedfs import run_seaweedfs, s3_client
 from integration.store_front import Front, Request, as_gcs, refusal, run_front, run_tunnel_proxy
-from support.catalogs import announced
 from support.certificates import ACCEPTED, CASES
 from support.docs import code_blocks
 from support.stored_backups import save_backup
@@ -225,12 +224,6 @@ async def test_interrupted_upload_leaves_no_object(store: BackupStore) -> None:
 async def test_store_check_passes_and_leaves_nothing(store: BackupStore) -> None:
     await check(store, "store-check", needs_deletion=True)
     assert await store.list() == {}
-
-
-async def test_empty_announcement_can_be_repeated_and_is_listed(store: BackupStore) -> None:
-    for _ in range(2):
-        await check(store, "test", needs_deletion=True, announcement=announced().name)
-    assert (await read_catalog(store)).announcements == (announced(),)
 
 
 # --- Checksums, encryption and storage classes. SeaweedFS is more lenient than Amazon S3, so these check the requests.
@@ -537,7 +530,7 @@ async def test_conflict_is_no_proof_that_an_object_exists(connect: Connect, fron
     conflict = ("ExistingObjectIsDirectory", "Conflict.")
     front.rules.append(lambda request: refusal(409, *conflict) if request.method == "PUT" else None)
     with pytest.raises(StoreError, match="ExistingObjectIsDirectory"):
-        await store.create("a.announcement", b"")
+        await store.create("a.json", b"")
 
 
 async def test_port_without_a_certificate_is_explained(

@@ -45,8 +45,6 @@ class Backup:
     sha256: str = ""
     #: What the download has reported of the backup's restore history.
     inherited: str = ""
-    #: The newest mark of each owner, by the owner's first lease ID.
-    marks: tuple[tuple[int, int], ...] = ()
 
     @property
     def keys(self) -> frozenset[str]:

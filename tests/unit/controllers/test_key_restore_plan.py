@@ -139,7 +139,7 @@ def test_confirmation_from_an_unseen_pause_writes_no_keys(changes: dict[str, Any
 
 def test_replacing_keys_begins_with_a_safety_snapshot() -> None:
     assert outcome(observe("AwaitingConfirmation", snapshot=None, spec={"mode": "Missing"}))[0] == "Restoring"
-    assert actions(observe("AwaitingConfirmation", snapshot=None)) == ["create EtcdBackup keys-before-u"]
+    assert actions(observe("AwaitingConfirmation", snapshot=None)) == ["create EtcdBackup keys-old-keys-u"]
 
 
 @pytest.mark.parametrize(

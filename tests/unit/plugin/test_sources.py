@@ -27,7 +27,6 @@ from kubectl_etcd.model.sources import (
     describe_unread_stores,
     preview_point,
 )
-from support.catalogs import announced
 from support.encryption import RECIPIENT
 from support.plugin import NOW, backup, cluster, days
 
@@ -81,7 +80,7 @@ def latest_point() -> Point:
 
 
 def test_catalog_survives_the_log() -> None:
-    found = replace(catalog(), has_unreadable_files=True, announcements=(announced(),))
+    found = replace(catalog(), has_unreadable_files=True)
     summary = format_summary(found, ["s.segments/x"])
     assert parse_log(f"{format_backup(found.backups[0], 1, 1)}\n{summary}\n") == (found, ["s.segments/x"])
     with pytest.raises(ValueError, match="only 0 of 1 backups"):

@@ -32,7 +32,6 @@ from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.apiserver.served_data import is_record
-from etcd_operator.core.backup.announcement import Announcement, cluster_digest
 from etcd_operator.core.backup.restore_history import Fork, with_site
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.segments import HistoryMarker, Span, timeline_of
@@ -55,22 +54,15 @@ RECORD = Record(
     lease_ttls={7: 60},
     owners=OwnerRoles(1002, frozenset({"externaletcd.io:owner:red:/registry/"})),
 )
+#: The key with which the tag of `SPAN` was computed.
+TAG_KEY = "0123456789abcdef"
 SPAN = Span(
     timeline=timeline_of("ns", "e1"),
     first_revision=1001,
     last_revision=1001,
     since_ms=1_800_000_000_000,
     until_ms=1_800_000_010_000,
-    mark=888_652_804,
-)
-ANNOUNCEMENT = Announcement(
-    request="back-0123abcd",
-    cluster=cluster_digest("ns/a"),
-    cluster_id="e1",
-    requested_at=datetime(2027, 1, 15, 9, tzinfo=UTC),
-    expires_at=datetime(2027, 1, 15, 10, tzinfo=UTC),
-    source="plain",
-    revision=1001,
+    tag="20a9e3a995c3",
 )
 #: The frozen `.history` files place its parent and its child in different sites.
 FORK = Fork(parent="d0", revision=900, child="e1", time=datetime(2027, 1, 15, 7, tzinfo=UTC))
@@ -171,7 +163,6 @@ async def _fill_store(folder: Path) -> None:
         await store.put(stored_name(SCHEDULE, segment.name), content)
     for entry in with_site([FORK.entry], "b2.c3") | with_site((), "a1", FORK.parent):
         await store.put(stored_name(SCHEDULE, HistoryMarker(namespace="ns", cluster="a", entry=entry).name), b"")
-    await store.create(ANNOUNCEMENT.name, b"")
     (folder.parent / "test-identity.txt").write_text(f"{identity}\n")
 
 

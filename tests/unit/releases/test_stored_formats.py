@@ -16,11 +16,13 @@ import yaml
 from etcd_operator.agent.apiserver.node_files import NodeFiles
 from etcd_operator.agent.apiserver.record import ReplacementStore
 from etcd_operator.agent.continuous.codec import decrypt, read_records
+from etcd_operator.agent.continuous.cutter import Cutter
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import read_recording, read_segment, scan_segments
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.clients.etcd.history import Change
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.records import encode_record
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
@@ -29,7 +31,6 @@ from etcd_operator.controllers.cluster.state.records.cluster import read_cluster
 from etcd_operator.controllers.cluster.state.records.volumes import unreadable_keys
 from etcd_operator.core.apiserver.served_data import ServedData, is_record
 from etcd_operator.core.backup.restore_history import forks, sites
-from etcd_operator.core.etcd.marks import mark_names, next_mark
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Claim, KubeObject, Workload
 from kubectl_etcd.cluster.objects import Resource
@@ -196,10 +197,6 @@ async def test_backup_is_downloaded(release: Path, name: str, tmp_path: Path, mo
     assert (manifest["revision"], manifest["cluster_id"], manifest["key_ages"]["keys"]) == (1000, "e1", 100)
 
 
-async def test_announcement_is_found(release: Path) -> None:
-    assert (await read_catalog(Folder(release / "store"))).announcements == (freeze.ANNOUNCEMENT,)
-
-
 async def test_fork_and_its_sites_are_found(release: Path) -> None:
     markers = (await read_catalog(Folder(release / "store"))).recording.history
     entries = [marker.entry for marker in markers]
@@ -216,12 +213,16 @@ async def test_segments_are_found_and_decoded(release: Path) -> None:
         assert (segment.span, list(read_records(segment.span, content))) == (freeze.SPAN, [freeze.RECORD])
 
 
-async def test_marks_in_the_store_and_in_etcd_are_found(release: Path) -> None:
-    recording = await read_recording(Folder(release / "store"), freeze.SCHEDULE)
-    assert recording.last_mark(freeze.SPAN.timeline) == freeze.SPAN.mark == next_mark(0, 1_800_000_001)
-    assert mark_names("backup", "auto", "1f").key == b"~externaletcd.io:mark:1f:backup:auto"
-    assert mark_names("backup", freeze.SCHEDULE, "1f").lease_ids[0] == 3816646551981367233
-    assert mark_names("recorder", freeze.SCHEDULE, "1f").lease_ids[0] == 1722927947285895936
+async def test_new_recorder_understands_the_tags(release: Path) -> None:
+    (span,) = (await read_recording(Folder(release / "store"), freeze.SCHEDULE)).spans
+    cutter = Cutter(
+        span.timeline, 1001, interval_ms=1, recipients=(), emit=print, tag_key=freeze.TAG_KEY, last_tag=span.tag
+    )
+    own, other = (
+        Change(revision=1002, events=b"", lease_ids=(), previous_fingerprint=value)
+        for value in (2**40 + 11, 2**40 + 13)
+    )
+    assert (cutter.is_next(own), cutter.is_next(other)) == (True, False)
 
 
 def test_record_on_a_control_plane_node(release: Path) -> None:

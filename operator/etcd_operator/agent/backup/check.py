@@ -16,15 +16,12 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE
 _CONTENT = b"An EtcdBackupSchedule wrote this file to test its store. You can delete it.\n"
 
 
-async def check(store: BackupStore, name: str, *, needs_deletion: bool, announcement: str = "") -> None:
+async def check(store: BackupStore, name: str, *, needs_deletion: bool) -> None:
     """Send the requests of a backup and its deletion for two small files. Raises `StoreError`.
 
     Args:
         needs_deletion: Whether it is an error if the store refuses the deletion, other than because of a lock.
-        announcement: The name of a file that is written first, and stays. See `core.backup.announcement`.
     """
-    if announcement:
-        await store.create(announcement, b"")
     if await store.get(name) is None:  # An earlier attempt may have left the file, and a lock would forbid a rewrite.
         try:
             await store.write(name, _content())
@@ -47,8 +44,8 @@ async def summarize_store(store: BackupStore, schedule: str, cluster: str) -> di
     return {"catalog": summarize(catalog, schedule, KnownCluster(key=cluster))} if catalog else {}
 
 
-async def main(*, needs_deletion: bool, schedule: str, cluster: str, announce: str) -> dict[str, Any]:
+async def main(*, needs_deletion: bool, schedule: str, cluster: str) -> dict[str, Any]:
     """Test the store that the environment names."""
     store = open_store(os.environ)
-    await check(store, os.environ[NAME_VARIABLE], needs_deletion=needs_deletion, announcement=announce)
+    await check(store, os.environ[NAME_VARIABLE], needs_deletion=needs_deletion)
     return await summarize_store(store, schedule, cluster) if schedule else {}

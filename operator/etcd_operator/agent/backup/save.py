@@ -15,7 +15,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self
 
-from etcd_operator.agent.backup.marks import advance_mark, compare_recordings
 from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_block, snapshot_error
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress, served_progress
@@ -80,8 +79,6 @@ class Task:
     schedule: str = ""
     #: The fingerprints of earlier backups. The result says which are missing. See `core.backup.presence`.
     expected: Sequence[str] = ()
-    #: The mark that etcd had after the schedule's last backup, or 0. See `core.etcd.marks`.
-    last_mark: int = 0
 
     def owns(self, manifest: BackupManifest) -> bool:
         """Return whether this EtcdBackup, or an earlier EtcdBackup of the same name, wrote the stored backup.
@@ -214,10 +211,6 @@ async def store_snapshot(
     task: Task, source: SnapshotSource, store: BackupStore, progress: Progress, started_at: datetime
 ) -> dict[str, Any]:
     """Write an open snapshot and then its manifest to the store, and return the manifest. Raises `AgentError`."""
-    connect = None if task.safety_snapshot else source.connect
-    marks = None
-    if connect:
-        marks = await advance_mark(connect, task.name, task.cluster_id, task.last_mark, has_keys=source.keys > 0)
     progress.begin("Saving", source.total)
     upload = Upload(source, task.recipients, progress)
     try:
@@ -241,14 +234,11 @@ async def store_snapshot(
         safety_snapshot=task.safety_snapshot,
         **source.manifest_fields(),
         key_ages=await source.read_key_ages() if source.read_key_ages else None,
-        marks=marks,
         snapshot_bytes=upload.packer.snapshot.size,
         snapshot_sha256=upload.sha256,
         stored_bytes=upload.packer.size,
         stored_sha256=upload.packer.stored_sha256,
     )
-    if connect:
-        manifest = await compare_recordings(connect, store, manifest)
     if task.verify != "None":
         await _verify_stored(store, manifest, progress)
     return await _publish(task, store, manifest)

@@ -15,7 +15,6 @@ from etcd_operator.agent.backup.member_choice import (
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.clients.etcd.keyspace import read_pages, read_pages_breadth_first
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
@@ -23,7 +22,6 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.metadata import KeysHash
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import Endpoint, MemberProbe, Page
 from etcd_operator.core.helper.protocol import ErrorCode
 
@@ -67,12 +65,10 @@ class SnapshotSource:
     corrupt: bool = False
     #: Called after the stream has ended. Earlier ages could vouch for keys that the snapshot lacks.
     read_key_ages: Callable[[], Awaitable[KeyAges | None]] | None = None
-    #: Opens a connection to the member for its marks. None if it has no quorum.
-    connect: Callable[[], HistoryReader] | None = None
 
     def manifest_fields(self) -> dict[str, Any]:
         """Return the fields to copy into the manifest."""
-        stream_fields = ("first", "total", "chunks", "read_key_ages", "connect")
+        stream_fields = ("first", "total", "chunks", "read_key_ages")
         return {field.name: getattr(self, field.name) for field in fields(self) if field.name not in stream_fields}
 
 
@@ -97,11 +93,7 @@ async def find_source(
         source = await start_snapshot(client, name, members[name], answers, with_hash=with_hash)
     except EtcdError as error:
         raise snapshot_error(name, error) from error
-    return replace(
-        source,
-        read_key_ages=partial(read_key_ages, client, members[name], snapshot_keys=source.keys),
-        connect=partial(HistoryReader, members[name]) if source.confirmed else None,
-    )
+    return replace(source, read_key_ages=partial(read_key_ages, client, members[name], snapshot_keys=source.keys))
 
 
 async def read_key_ages(client: EtcdClient, endpoint: Endpoint, *, snapshot_keys: int) -> KeyAges | None:
@@ -151,9 +143,7 @@ async def _sample_key_ages(pages: AsyncIterator[Page]) -> KeyAges:
     """Read until the sample is full. Keys with a lease do not count, so they cannot hide the others."""
     create_revisions: list[int] = []
     async for page in pages:
-        create_revisions.extend(
-            pair.create_revision for pair in page.pairs if not pair.lease and not is_mark_key(pair.key)
-        )
+        create_revisions.extend(pair.create_revision for pair in page.pairs if not pair.lease)
         if len(create_revisions) > SAMPLE_KEYS:
             return KeyAges.of(create_revisions, sampled=True)
     return KeyAges.of(create_revisions)

@@ -35,7 +35,8 @@ async def select_point(query: Query, store: BackupStore) -> dict[str, Any]:
     identities_for(point.base, os.environ)
     if point.needs_replay:
         revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)
-        point = replace(point, revision=revision, time=query.target.time or max(point.time, time or point.time))
+        time = time or point.time
+        point = replace(point, revision=revision, time=time if query.target.time else max(point.time, time))
     return point.to_result() | ({"deleted_at": timestamp(deleted_at)} if deleted_at else {})
 
 

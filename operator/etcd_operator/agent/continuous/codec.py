@@ -43,7 +43,7 @@ class Record:
     """One revision.
 
     Attributes:
-        lease_ttls: The granted seconds of each of `change.lease_ids`.
+        lease_ttls: The granted seconds of each of `change.lease_ids`, or `core.snapshot.merge.ENDED_LEASE`.
         owners: The owner roles, as etcd listed them at this revision or a later one.
     """
 

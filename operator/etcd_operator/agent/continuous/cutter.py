@@ -2,22 +2,28 @@
 
 Events have no time, so a revision is stamped on arrival. That is a good estimate only while the watch keeps up. The
 recorder therefore *confirms* every second that it has all acknowledged writes. If confirmations pause while etcd
-accepts writes, no segment covers that period. Its revisions can then be restored only by their numbers.
+accepts writes, no segment covers that period. See `core.continuous.segments.MAX_INTERRUPTION_MS`.
+
+Rolled-back volumes reuse revisions. A new recorder must notice that without decrypting a segment, so each segment's
+name has a *tag*: a hash of its last revision's fingerprint. The hash has a key, so that it reveals no value.
 """
 
+import hmac
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from etcd_operator.agent.continuous.codec import Record, SegmentEncoder
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.continuous.segments import Segment, Span
-from etcd_operator.core.etcd.fingerprint import can_be_same_revision
+from etcd_operator.core.continuous.segments import TAG_CHARS, Segment, Span
+from etcd_operator.core.etcd.fingerprint import can_be_same_revision, has_checksum
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
 #: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
 #: therefore lack the writes of the last seconds before it.
 MAX_DELAY_MS: Final = 5000
+#: A tag begins with this many characters that identify its key.
+_KEY_ID_CHARS: Final = 4
 
 
 class Cutter:
@@ -25,7 +31,7 @@ class Cutter:
 
     Args:
         last_revision: The revision that precedes the first segment.
-        mark: The mark that etcd has had since that revision, or 0. The caller updates it. See `core.etcd.marks`.
+        last_tag: The tag with which that revision was stored, or "". It is ignored if it has another `tag_key`.
         emit: Receives each finished segment and its content.
     """
 
@@ -37,14 +43,17 @@ class Cutter:
         interval_ms: int,
         recipients: Sequence[str],
         emit: Callable[[Segment, bytes], None],
-        mark: int = 0,
+        tag_key: str = "",
+        last_tag: str = "",
     ) -> None:
         self.timeline = timeline
         self.last_revision = last_revision
-        self.mark = mark
         self._last_fingerprint: int | None = None
+        self._tag_key = tag_key
+        self._key_id = self._hash("key")[:_KEY_ID_CHARS]
+        self._stored_tag = last_tag if last_tag.startswith(self._key_id) else ""
         #: The last time at which the recorder had all acknowledged writes, or 0.
-        self.confirmed_ms = 0
+        self._confirmed_ms = 0
         self._confirmed_revision = last_revision
         self._interval_ms = interval_ms
         self._recipients = recipients
@@ -76,9 +85,12 @@ class Cutter:
 
     def is_next(self, change: Change) -> bool:
         """Whether the change continues the history that has been added."""
-        last = self._last_fingerprint
-        has_same_writes = last is None or can_be_same_revision(last, change.previous_fingerprint)
-        return change.revision == self.last_revision + 1 and has_same_writes
+        return change.revision == self.last_revision + 1 and self._can_end_with(change.previous_fingerprint)
+
+    def _can_end_with(self, fingerprint: int) -> bool:
+        if self._last_fingerprint is not None:
+            return can_be_same_revision(self._last_fingerprint, fingerprint)
+        return not has_checksum(fingerprint) or self._stored_tag in ("", self._tag_of(fingerprint))
 
     def add(self, record: Record) -> None:
         """Append the next revision."""
@@ -87,7 +99,7 @@ class Cutter:
         self.last_revision += 1
         self._last_fingerprint = record.change.fingerprint
         now_ms = record.arrived_ms
-        is_on_time = now_ms - self.confirmed_ms <= MAX_DELAY_MS
+        is_on_time = now_ms - self._confirmed_ms <= MAX_DELAY_MS
         is_full = self._encoder.size_bytes >= MAX_SEGMENT_BYTES
         if is_full and is_on_time and self._since_ms:
             self._cut(now_ms, now_ms)
@@ -97,13 +109,13 @@ class Cutter:
 
     def confirm(self, now_ms: int) -> None:
         """Note that no acknowledged write is missing, and finish the segment if it is due."""
-        is_late = now_ms - self.confirmed_ms > MAX_DELAY_MS and self.last_revision != self._confirmed_revision
+        is_late = now_ms - self._confirmed_ms > MAX_DELAY_MS and self.last_revision != self._confirmed_revision
         if is_late or not self._since_ms:
             self.flush(now_ms)
             self._since_ms = now_ms
-        if not self.confirmed_ms:
+        if not self._confirmed_ms:
             self._cut(now_ms, now_ms)  # Without this, the store might have no time for the timeline.
-        self.confirmed_ms, self._confirmed_revision = now_ms, self.last_revision
+        self._confirmed_ms, self._confirmed_revision = now_ms, self.last_revision
         due_ms = self._interval_ms if self.has_unsaved_revisions else IDLE_SEGMENT_SECONDS * 1000
         if now_ms - self._last_cut_ms >= due_ms:
             self.flush(now_ms)
@@ -112,9 +124,10 @@ class Cutter:
 
     def flush(self, now_ms: int) -> None:
         """Finish the segment, which covers the time until the last confirmation."""
-        if self.has_unsaved_revisions or 0 < self._since_ms < self.confirmed_ms:
-            self._cut(self.confirmed_ms, now_ms)
-        self._since_ms = self.confirmed_ms if self.last_revision == self._confirmed_revision else 0
+        if self.has_unsaved_revisions or 0 < self._since_ms < self._confirmed_ms:
+            self._cut(self._confirmed_ms, now_ms)
+            self._clean_ms = max(self._clean_ms, self._confirmed_ms)
+        self._since_ms = self._confirmed_ms if self.last_revision == self._confirmed_revision else 0
 
     def _span(self, until_ms: int) -> Span:
         is_timed = 0 < self._since_ms <= until_ms
@@ -124,8 +137,14 @@ class Cutter:
             last_revision=self.last_revision,
             since_ms=self._since_ms if is_timed else 0,
             until_ms=until_ms if is_timed else 0,
-            mark=self.mark,
+            tag=self._stored_tag if self._last_fingerprint is None else self._tag_of(self._last_fingerprint),
         )
+
+    def _tag_of(self, fingerprint: int) -> str:
+        return (self._key_id + self._hash(str(fingerprint)))[:TAG_CHARS]
+
+    def _hash(self, text: str) -> str:
+        return hmac.digest(self._tag_key.encode(), text.encode(), "sha256").hex()
 
     def _cut(self, until_ms: int, now_ms: int) -> None:
         self._emit(*self._encoder.finish(self._span(until_ms)))

@@ -12,7 +12,7 @@ from array import array
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO
 
 from aetcd import rpc
 from google.protobuf.message import DecodeError
@@ -27,12 +27,10 @@ from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.branches import Branch
 from etcd_operator.core.continuous.owners import advance_owners
-from etcd_operator.core.continuous.windows import Base
 from etcd_operator.core.etcd.fingerprint import can_be_same_revision, fingerprint_of
-from etcd_operator.core.etcd.marks import are_conclusive
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
-from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Overlap, Write
+from etcd_operator.core.snapshot.merge import DivergedError, MergePlan, MergePlanner, MergeWriter, Write
 
 _WRITE_BUFFER_BYTES = 2**20
 
@@ -104,11 +102,11 @@ async def _merge(
     planner = await asyncio.to_thread(MergePlanner, base, compaction=compaction, on_progress=progress.update)
     if planner.revision >= target.revision:
         return None
-    timeline = await Timeline.of_base(store, manifest, planner.read_mark)
+    timeline = await Timeline.of_base(store, manifest)
     route = await timeline.route_to(target.revision, manifest)
     if route:
         await asyncio.to_thread(planner.track_keys_checksum, progress.update)
-    first_pass = _FirstPass(planner, manifest, progress)
+    first_pass = _FirstPass(planner, progress)
     for branch in route:
         await first_pass.add_until_fork(timeline, branch)
         timeline, manifest = await Timeline.of_branch(store, branch), branch.adopt(manifest)
@@ -142,12 +140,10 @@ def _describe_base_point(manifest: BackupManifest) -> str:
 class _FirstPass:
     """Gives the planner the recorded revisions, and notes where they come from. Its methods raise `AgentError`."""
 
-    def __init__(self, planner: MergePlanner, base: BackupManifest, progress: Progress) -> None:
+    def __init__(self, planner: MergePlanner, progress: Progress) -> None:
         self.parts: list[_Part] = []
         self._planner = planner
-        self._base = base
         self._progress = progress
-        self._base_revision = planner.revision
         #: Those of the revision at which the present timeline was entered, and of each one since.
         self._fingerprints = array("Q", [planner.base_fingerprint])
 
@@ -170,8 +166,6 @@ class _FirstPass:
             for stored in timeline.segments
             if max(stored.span.first_revision, start + 1) <= min(stored.span.last_revision, until)
         ]
-        if start == self._base_revision and any(stored.span.first_revision <= start + 1 for stored in needed):
-            await self._check_base(timeline, {stored.schedule for stored in needed})
         problem: Unusable | None = None
         self._progress.begin("Collecting", until - start)
         async with contextlib.aclosing(timeline.download_each(needed)) as contents:
@@ -188,27 +182,6 @@ class _FirstPass:
                 self._progress.done = planner.revision - start
         if planner.revision < until:
             raise await timeline.give_up(problem, planner.revision)
-
-    async def _check_base(self, timeline: Timeline, schedules: set[str]) -> None:
-        """Compare the base with the recorded writes that lead up to it.
-
-        If the base has no marks and no recorder was connected, only this shows that it has the recorded history. One
-        schedule must then have all writes since a revision that both are known to share.
-        """
-        base = self._base
-        is_proven = are_conclusive(base.marks) or timeline.was_recorded_during(Base.of(base), self._base_revision)
-        error = None
-        for schedule in sorted(schedules):
-            comparison = await _compare_with_base(self._planner, timeline, schedule)
-            is_proven |= comparison.first_revision <= timeline.shared_revision(schedule) + 1
-            error = comparison.error or error
-        if not is_proven:
-            message = (
-                f"Cannot show that the recorded writes continue backup {base.name}, because the segments that lead up"
-                " to it are missing or damaged. Name another backup to start from."
-                f" {_describe_base_point(base)}"
-            )
-            raise error or AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)
 
     def _add_segment(
         self, timeline: Timeline, stored: StoredSegment, content: bytes | Unusable, until: int
@@ -238,52 +211,6 @@ def _another_history(stored: StoredSegment, nearest_revision: int) -> AgentError
     return cannot_replay(
         f"Segment {stored} has another history, as after a rollback of etcd's volumes.", nearest_revision
     )
-
-
-class _Comparison(NamedTuple):
-    """The revision from which all writes of the base were compared, and any error that prevented an earlier one."""
-
-    first_revision: int
-    error: AgentError | None
-
-
-async def _compare_with_base(planner: MergePlanner, timeline: Timeline, schedule: str) -> _Comparison:
-    """Raise `AgentError` if the base has other writes than the schedule's segments that lead up to it.
-
-    The replay needs none of these writes. After an unusable segment, the comparison therefore only starts again.
-    """
-    segments = timeline.leading_up_to(planner.revision, schedule)
-    overlap, error = None, None
-    first_revision = reached = 0
-    async with contextlib.aclosing(timeline.download_each(segments)) as contents:
-        for stored in segments:
-            content = await anext(contents)
-            if reached == planner.revision:
-                continue
-            if isinstance(content, Unusable):
-                error = content.error or error
-                continue
-            if overlap is None or stored.span.first_revision > reached + 1:
-                first_revision = stored.span.first_revision
-                reached = first_revision - 1
-                overlap = await asyncio.to_thread(planner.overlap_from, first_revision)
-            revisions = range(reached + 1, planner.revision + 1)
-            reached = await asyncio.to_thread(_add_to_overlap, overlap, revisions, stored, content)
-    if overlap is None or reached < planner.revision:
-        return _Comparison(planner.revision + 1, error)
-    if overlap.differs:
-        raise _another_history(segments[-1], planner.revision)
-    return _Comparison(first_revision, error)
-
-
-def _add_to_overlap(overlap: Overlap, revisions: range, stored: StoredSegment, content: bytes) -> int:
-    """Add those of the revisions that the segment has, and return the last one that the overlap then has."""
-    reached = revisions.start - 1
-    with contextlib.suppress(DamagedError):  # The replay reports the damage if it needs the segment.
-        for record in _records_in(revisions, stored, content):
-            overlap.add(record.change.revision, _decode_writes(record))
-            reached = record.change.revision
-    return reached
 
 
 async def _write(

@@ -19,24 +19,11 @@ MAX_CONCURRENT_DELETIONS: Final = 4
 
 
 async def prune(task: PruneTask, store: BackupStore) -> None:
-    """Delete the segments that no base from the task's revision on needs, unless locked. Raises `StoreError`."""
-    first_needed = await _find_first_needed(task, store)
+    """Delete the segments that end before the task's revision, unless they are locked. Raises `StoreError`."""
     async for page in scan_segments(store, task.schedule, task.timeline):
-        names = [stored_name(task.schedule, item.name) for item in page if item.span.last_revision < first_needed]
+        names = [stored_name(task.schedule, item.name) for item in page if item.span.last_revision < task.revision]
         shares = (names[start::MAX_CONCURRENT_DELETIONS] for start in range(MAX_CONCURRENT_DELETIONS))
         await asyncio.gather(*(_delete_until_locked(store, share) for share in shares))
-
-
-async def _find_first_needed(task: PruneTask, store: BackupStore) -> int:
-    """Return the last revision before the task's that was recorded without delay, or 0.
-
-    A replay from a base without marks compares it with the writes since then. See `Base.is_comparable_with`.
-    """
-    revision = 0
-    async for page in scan_segments(store, task.schedule, task.timeline):
-        ends = (item.span.last_revision for item in page if item.span.is_timed)
-        revision = max((revision, *(end for end in ends if end < task.revision)))
-    return revision
 
 
 async def _delete_until_locked(store: BackupStore, names: Sequence[str]) -> bool:

@@ -10,7 +10,7 @@ import contextlib
 import os
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -18,16 +18,10 @@ from typing import Final
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.backup.marks import read_other_recordings
 from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
-from etcd_operator.agent.continuous.missed_losses import (
-    find_losses_of_other_recorders,
-    find_lost_base,
-    read_recent_backups,
-)
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import select_schedules_of
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
@@ -35,7 +29,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_recording, recording_schedules, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
-from etcd_operator.clients.etcd.history import Change, HistoryReader
+from etcd_operator.clients.etcd.history import MAX_BACKLOG_REVISIONS, Change, HistoryReader, ResponseTooLargeError
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
 from etcd_operator.core.backup.restore_history import (
     LostRevision,
@@ -59,26 +53,26 @@ from etcd_operator.core.continuous.segments import (
     timeline_of,
 )
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.marks import MarkNames, mark_names
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
+from etcd_operator.core.snapshot.merge import ENDED_LEASE
 
 CONFIRM_SECONDS: Final = 1.0
-#: The least time between two batches of revisions. Each costs up to four Raft entries for the roles and a mark.
+#: The least time between two batches of revisions. Each costs one Raft entry, which lists the roles.
 BATCH_SECONDS: Final = 0.25
+#: The TTLs of the leases in this many small revisions are requested at once. Some clients grant a lease for each put.
+_MAX_GROUP_REVISIONS: Final = 64
+_SMALL_REVISION_BYTES: Final = 64 * 1024
 RETRY_SECONDS: Final = 1.0
 STORE_RETRY_SECONDS: Final = 5.0
 #: The store's client retries for minutes before it reports an error. The report names the store after this time.
 SLOW_UPLOAD_SECONDS: Final = 20.0
 _WATCH_STALL_SECONDS: Final = 30.0
-#: While this much waits for the store, the recorder closes its watch. etcd's history then serves as the buffer.
+#: While this much waits for the store, the recorder stops reading. etcd's history then serves as the buffer.
 MAX_PENDING_BYTES: Final = 16 * 2**20
 _MAX_PENDING_SEGMENTS: Final = 1000
-#: A member loads all revisions that a watch is behind into memory. A new base is cheaper than a longer backlog.
-MAX_BACKLOG_REVISIONS: Final = 100_000
-#: For a lease that ended before the recorder could ask. The deletion of its keys follows in a later revision.
-ENDED_LEASE_TTL_SECONDS: Final = 5
-MAX_CACHED_LEASES: Final = 10_000
+#: After this time it also closes its watch, which could otherwise resume with a backlog of any size.
+_BACKPRESSURE_SECONDS: Final = 3.0
 #: How often the store is listed again, to notice files that were deleted, marked as invalid, or added by others.
 LIST_SECONDS: Final = 300.0
 #: The time for the last uploads after SIGTERM. It must be shorter than the pod's grace period.
@@ -87,7 +81,6 @@ _CLOCK_PROBLEM: Final = (
     "The clock of the recorder's node was set back. Until it has caught up, new writes can be restored only by"
     " revision. Check the node's time synchronization."
 )
-_ALARM_CAUSE: Final = "it has an alarm, such as NOSPACE. Recording resumes when the alarm has ended"
 
 
 class _BacklogError(Exception):
@@ -131,7 +124,9 @@ class Recorder:
         self._pending: deque[_Upload] = deque()
         self._unstored_history: list[HistoryMarker] = []
         self._has_pending = asyncio.Event()
-        self._lease_ttls: dict[int, int] = {}
+        self._has_uploaded = asyncio.Event()
+        #: The end of the last gap that a response over the limit has caused. It may be that large revision itself.
+        self._oversized_revision = 0
         #: The history entries of the recorded revisions that etcd has lost.
         self._lost_entries: set[str] = set()
         #: The etcd cluster IDs that another Kubernetes cluster records in this store.
@@ -193,8 +188,6 @@ class Recorder:
                     await self._record()
             except* EtcdError as errors:
                 self._note_etcd_problem(f"Cannot watch etcd at {self._task.address}: {errors.exceptions[0]}.")
-            except* StoreError as errors:
-                await self._pause_after(errors.exceptions[0])
             except* _BacklogError:
                 self._note_etcd_problem("The store is too slow for the rate of writes.")
             if self._cutter:
@@ -207,42 +200,15 @@ class Recorder:
         async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
             cluster_id, revision = await reader.head()
             timeline = timeline_of(self._task.namespace, hex_id(cluster_id))
-            cutter = await self._resume(reader, timeline, await reader.oldest_revision(revision), revision)
+            cutter = self._cutter_for(timeline, await reader.oldest_revision(revision), revision)
+            if not await reader.is_backlog_small(cluster_id, cutter.last_revision, revision):
+                cutter = self._skip_to(revision, "they are compacted, or too many to read without delaying etcd")
             has_advanced = asyncio.Event()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
 
-    async def _resume(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
-        """Return the cutter for a new connection, with a gap after writes that etcd has lost."""
-        cutter = await self._cutter_for(reader, timeline, oldest_revision, revision)
-        if await reader.has_alarm():  # `_leave_mark` would fail too, but only after the store was listed.
-            raise EtcdError(ErrorKind.OTHER, _ALARM_CAUSE)
-        if lost := await self._find_missed_loss(reader, cutter):
-            self._skip_to(lost.revision)
-            self._store_loss(lost)
-            cutter = await self._cutter_for(reader, timeline, oldest_revision, revision)
-        await self._leave_mark(reader, cutter)
-        return cutter
-
-    async def _find_missed_loss(self, reader: HistoryReader, cutter: Cutter) -> LostRevision | None:
-        """Return the end of the lost writes that others have stored. Raises `EtcdError` or `StoreError`."""
-        if self._now_ms() - cutter.confirmed_ms <= MAX_DELAY_MS:
-            return None  # Such a short interruption allows for an election, but not for a backup and a rollback.
-        catalog = await read_recent_backups(self._store, from_milliseconds(self._recorded_until_ms(cutter)))
-        # After a gap, the next segment would also continue a base that has exactly the cutter's revision.
-        follows_gap = self._recording_with_pending().last_revision(cutter.timeline) < cutter.last_revision
-        first_unchecked = cutter.last_revision if follows_gap else cutter.last_revision + 1
-        site = site_ids(self._task.history)
-        lost_base = await find_lost_base(reader, catalog, cutter.timeline, first_unchecked, site)
-        cluster_id, schedule = cluster_id_of(cutter.timeline), self._task.schedule
-        recordings = await read_other_recordings(reader, self._store, self._cluster.key, cluster_id, schedule)
-        now = from_milliseconds(self._now_ms())
-        losses = await find_losses_of_other_recorders(reader, recordings, cutter.timeline, now)
-        ahead = (lost for lost in (lost_base, *losses) if lost and lost.revision >= cutter.last_revision)
-        return max(ahead, key=lambda lost: lost.revision, default=None)
-
-    async def _cutter_for(self, reader: HistoryReader, timeline: str, oldest_revision: int, revision: int) -> Cutter:
+    def _cutter_for(self, timeline: str, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
         if cluster_id_of(timeline) in self._foreign_ids:
             cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
@@ -253,32 +219,23 @@ class Recorder:
             # recording does not, so that enabling it puts no load on a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
             self._start_after(
-                timeline, recording.last_revision(timeline) or start_revision, recording.last_mark(timeline)
+                timeline, recording.last_revision(timeline) or start_revision, recording.last_tag(timeline)
             )
         assert self._cutter is not None
         recorded = self._cutter.last_revision
-        mark = await reader.read_mark(self._mark_names(timeline), self._cutter.mark, recorded)
-        if revision < recorded or mark < self._cutter.mark:
+        if revision < recorded:
             self._note_loss(self._cutter)
-        is_lost = self._is_lost(self._cutter)  # etcd's next revisions must not follow the stored ones then.
-        if is_lost and revision <= recorded:
+        if not self._is_lost(self._cutter):
+            return self._cutter
+        if revision <= recorded:  # etcd's next revisions must not follow the stored ones.
             cause = f"it may have lost saved writes up to revision {recorded}, as after a rollback of its volumes"
             advice = "Recording resumes once it is past that revision, or if you change the store's prefix or path"
             raise EtcdError(ErrorKind.OTHER, f"{cause}, and is at revision {revision}. {advice}")
-        if is_lost or revision - recorded > MAX_BACKLOG_REVISIONS:
-            self._skip_to(revision)
-        return self._cutter
-
-    def _mark_names(self, timeline: str) -> MarkNames:
-        return mark_names("recorder", self._task.schedule, cluster_id_of(timeline))
+        return self._skip_to(revision, f"etcd has lost revision {recorded}")
 
     def _recording_with_pending(self) -> Recording:
         assert self._recording is not None
         return self._recording.with_spans(upload.segment.span for upload in self._pending)
-
-    def _recorded_until_ms(self, cutter: Cutter) -> int:
-        spans = self._recording_with_pending().of_timeline(cutter.timeline)
-        return max(span.until_ms for span in (cutter.idle_span, *spans))
 
     def _is_lost(self, cutter: Cutter) -> bool:
         """Whether etcd is known to have lost the last recorded revision."""
@@ -289,11 +246,10 @@ class Recorder:
         """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
         if self._is_lost(cutter):
             return
-        time = from_milliseconds(self._recorded_until_ms(cutter) or self._now_ms())
-        cluster_id = cluster_id_of(cutter.timeline)
-        self._store_loss(LostRevision(cluster_id=cluster_id, revision=cutter.last_revision, time=time))
-
-    def _store_loss(self, lost: LostRevision) -> None:
+        spans = self._recording_with_pending().of_timeline(cutter.timeline)
+        until_ms = max(span.until_ms for span in (cutter.idle_span, *spans))
+        time = from_milliseconds(until_ms or self._now_ms())
+        lost = LostRevision(cluster_id=cluster_id_of(cutter.timeline), revision=cutter.last_revision, time=time)
         self._lost_entries.add(lost.entry)
         self._unstored_history.append(self._marker_of(lost.entry))
         self._has_pending.set()
@@ -301,70 +257,71 @@ class Recorder:
     def _marker_of(self, entry: str) -> HistoryMarker:
         return HistoryMarker(namespace=self._task.namespace, cluster=self._task.cluster, entry=entry)
 
-    def _skip_to(self, revision: int) -> None:
+    def _skip_to(self, revision: int, cause: str) -> Cutter:
+        """Leave a gap, after which the schedule takes a new base."""
         assert self._cutter is not None
-        print(f"Revisions {self._cutter.last_revision + 1} to {revision} are not recorded.", flush=True)
-        # The mark still stands for the writes before the gap, unless their loss is already known.
-        self._start_after(self._cutter.timeline, revision, 0 if self._is_lost(self._cutter) else self._cutter.mark)
+        if revision > self._cutter.last_revision:
+            print(f"Revisions {self._cutter.last_revision + 1} to {revision} are not recorded: {cause}.", flush=True)
+        return self._start_after(self._cutter.timeline, revision)
 
-    def _start_after(self, timeline: str, revision: int, mark: int) -> None:
+    def _start_after(self, timeline: str, revision: int, tag: str = "") -> Cutter:
         if self._cutter:
             self._cutter.flush(self._now_ms())
-        self._lease_ttls.clear()
         self._cutter = Cutter(
             timeline,
             revision,
             interval_ms=int(self._task.interval_seconds * 1000),
             recipients=self._task.recipients,
             emit=self._enqueue,
-            mark=mark,
+            tag_key=self._task.tag_key,
+            last_tag=tag,
         )
+        return self._cutter
 
     async def _follow(
         self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
     ) -> None:
-        owners, batch_due, marked_revision = OwnerRoles(), 0.0, 0
+        owners, batch_due, group = OwnerRoles(), 0.0, list[Change]()
+        watch = reader.watch(cluster_id, cutter.last_revision, reread=cutter.last_revision != self._oversized_revision)
         try:
-            async with contextlib.aclosing(reader.watch(cluster_id, cutter.last_revision)) as changes:
+            async with contextlib.aclosing(watch) as changes:
                 async for change in changes:
-                    self._check_continuity(cutter, change)
-                    lease_ttls = {lease_id: await self._lease_ttl(reader, lease_id) for lease_id in change.lease_ids}
                     if owners.revision < change.revision:
                         await asyncio.sleep(batch_due - time.monotonic())
                         owners = await reader.owners(cluster_id)
                         batch_due = time.monotonic() + BATCH_SECONDS
-                    # Recorders must not answer each other's marks without end.
-                    if marked_revision < change.revision and not change.is_recorder_mark:
-                        await self._leave_mark(reader, cutter, has_seen_keys=True)
-                        marked_revision = owners.revision
-                    cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls, owners=owners))
-                    has_advanced.set()
-                    if self._is_backlog_full():
-                        raise _BacklogError
+                    group.append(change)
+                    if change.revision >= owners.revision or not _should_extend(group):
+                        complete_group, group = group, []
+                        await self._add(reader, cutter, complete_group, owners)
+                        has_advanced.set()
+                        await self._wait_for_store()
         except EtcdError as error:
             if error.kind == ErrorKind.COMPACTED and (head := await reader.head())[0] == cluster_id:
-                self._skip_to(head[1])
+                await self._add(reader, cutter, group, owners)
+                self._skip_to(head[1], error.message)
+                if isinstance(error, ResponseTooLargeError):
+                    self._oversized_revision = head[1]
             raise
 
-    async def _leave_mark(self, reader: HistoryReader, cutter: Cutter, *, has_seen_keys: bool = False) -> None:
-        """Leave a mark that stands for all revisions so far. Raises `EtcdError` or `StoreError`.
+    async def _add(self, reader: HistoryReader, cutter: Cutter, changes: Sequence[Change], owners: OwnerRoles) -> None:
+        """Record the changes with the TTLs of their leases. No TTL is cached, because a client can reuse a lease ID."""
+        lease_ids = list({lease_id for change in changes for lease_id in change.lease_ids})
+        ttls = dict(zip(lease_ids, await asyncio.gather(*map(reader.granted_ttl, lease_ids)), strict=True))
+        for change in changes:
+            self._check_continuity(cutter, change)
+            lease_ttls = {lease_id: ttls[lease_id] or ENDED_LEASE for lease_id in change.lease_ids}
+            cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls=lease_ttls, owners=owners))
 
-        No write is recorded without a mark, because nothing could show later that etcd still has it.
-        """
-        if any(marker.entry in self._lost_entries for marker in self._unstored_history):
-            await self._upload_history()  # Until the loss is stored, the old mark is its only proof.
-        marks = await reader.advance_mark(
-            self._mark_names(cutter.timeline),
-            cutter.mark,
-            self._clock(),
-            since_revision=cutter.last_revision,
-            has_seen_keys=has_seen_keys,
-        )
-        if marks.is_missing:  # gRPC can reconnect unnoticed, for example while this process is frozen.
-            raise EtcdError(ErrorKind.UNAVAILABLE, "the watch no longer follows the cluster")
-        if not marks.left:
-            raise EtcdError(ErrorKind.OTHER, _ALARM_CAUSE)
-        cutter.mark = marks.left
+    async def _wait_for_store(self) -> None:
+        """Return once more segments may be queued, or raise `_BacklogError`."""
+        while self._is_backlog_full():
+            self._has_uploaded.clear()
+            try:
+                async with asyncio.timeout(_BACKPRESSURE_SECONDS):
+                    await self._has_uploaded.wait()
+            except TimeoutError:
+                raise _BacklogError from None
 
     def _check_continuity(self, cutter: Cutter, change: Change) -> None:
         """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""
@@ -373,13 +330,6 @@ class Recorder:
         if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
             self._note_loss(cutter)
         raise EtcdError(ErrorKind.COMPACTED, f"revision {change.revision} does not continue the recorded history")
-
-    async def _lease_ttl(self, reader: HistoryReader, lease_id: int) -> int:
-        if lease_id not in self._lease_ttls:
-            if len(self._lease_ttls) >= MAX_CACHED_LEASES:
-                del self._lease_ttls[next(iter(self._lease_ttls))]
-            self._lease_ttls[lease_id] = await reader.granted_ttl(lease_id) or ENDED_LEASE_TTL_SECONDS
-        return self._lease_ttls[lease_id]
 
     async def _confirm_forever(
         self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event
@@ -393,7 +343,9 @@ class Recorder:
             while cutter.last_revision < revision:
                 has_advanced.clear()
                 try:
-                    await asyncio.wait_for(has_advanced.wait(), _WATCH_STALL_SECONDS)
+                    # In Python 3.11, `wait_for` loses a cancellation that coincides with the event.
+                    async with asyncio.timeout(_WATCH_STALL_SECONDS):
+                        await has_advanced.wait()
                 except TimeoutError:
                     raise EtcdError(ErrorKind.TIMEOUT, "the watch receives no events") from None
             if self._setback_ms() > MAX_DELAY_MS:
@@ -442,6 +394,7 @@ class Recorder:
             await self._put(segment.name, content)
             assert self._recording is not None
             self._pending.popleft()
+            self._has_uploaded.set()
             self._recording = self._recording.with_spans([segment.span])
             self._recent_spans.append(segment.span)
 
@@ -523,6 +476,12 @@ class Recorder:
         await asyncio.sleep(STORE_RETRY_SECONDS)
         with contextlib.suppress(StoreError):
             self._store = self._connect()  # The credentials or the CA may have been rotated.
+
+
+def _should_extend(group: Sequence[Change]) -> bool:
+    """Whether the changes should wait for the next one, so that their leases are looked up together."""
+    is_small = len(group) < _MAX_GROUP_REVISIONS and len(group[-1].events) <= _SMALL_REVISION_BYTES
+    return bool(group[0].lease_ids) and is_small
 
 
 def _newest(recording: Recording) -> Recording:

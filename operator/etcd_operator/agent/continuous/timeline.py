@@ -2,10 +2,9 @@
 
 import asyncio
 import contextlib
-import math
 import os
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final, NamedTuple, Self
@@ -26,25 +25,21 @@ from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.branches import Branch, find_route
 from etcd_operator.core.continuous.segments import (
+    MAX_INTERRUPTION_MS,
     Recording,
     Segment,
     Span,
-    cluster_id_of,
     from_milliseconds,
     timeline_of,
     to_milliseconds,
 )
 from etcd_operator.core.continuous.windows import Base
-from etcd_operator.core.etcd.marks import MarkNames, mark_names
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
 
 #: Each download holds a segment of up to `MAX_SEGMENT_BYTES` in memory.
 MAX_CONCURRENT_DOWNLOADS: Final = 4
 _MARKER_TIMEOUT_SECONDS: Final = 20.0
-
-#: Returns the mark that a base has under these names, or 0.
-ReadMark = Callable[[MarkNames], int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,23 +64,15 @@ class Unusable(NamedTuple):
     error: AgentError | None = None
 
 
-class _BaseMark(NamedTuple):
-    """A recorder's mark in the base, and the last revision of its segments with a lower one."""
-
-    mark: float
-    earlier_revision: int
-
-
 def cannot_replay(cause: str, nearest_revision: int) -> AgentError:
     message = f"{cause} The nearest restorable point is revision {nearest_revision}."
     return AgentError(ErrorCode.SEGMENT_DAMAGED, message, retryable=False)
 
 
 class Timeline:
-    """The segments of a timeline that a replay from a base or an origin needs. All methods can raise `AgentError`."""
+    """The segments of a timeline that do not end before a base or an origin. All methods can raise `AgentError`."""
 
-    def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment], marks: Mapping[str, _BaseMark]) -> None:
-        self._marks = marks
+    def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment]) -> None:
         self._store = store
         self._identities, _ = mounted_identities(os.environ)
         self._damaged: list[StoredSegment] = []
@@ -94,9 +81,9 @@ class Timeline:
         self.segments = sorted(segments, key=lambda stored: (stored.segment.name, stored.schedule))
 
     @classmethod
-    async def of_base(cls, store: SegmentStore, base: BackupManifest, read_mark: ReadMark | None = None) -> Self:
-        """List the store. With `read_mark`, include the earlier segments that are not known to precede the base."""
-        return await cls._list(store, timeline_of(base.namespace, base.cluster_id), base.revision, read_mark)
+    async def of_base(cls, store: SegmentStore, base: BackupManifest) -> Self:
+        """List the store."""
+        return await cls._list(store, timeline_of(base.namespace, base.cluster_id), base.revision)
 
     @classmethod
     async def of_branch(cls, store: SegmentStore, branch: Branch) -> Self:
@@ -104,53 +91,12 @@ class Timeline:
         return await cls._list(store, branch.timeline, branch.origin.revision)
 
     @classmethod
-    async def _list(cls, store: SegmentStore, timeline: str, revision: int, read_mark: ReadMark | None = None) -> Self:
+    async def _list(cls, store: SegmentStore, timeline: str, revision: int) -> Self:
         segments: list[StoredSegment] = []
-        marks: dict[str, _BaseMark] = {}
         for schedule in await recording_schedules(store):
-            # Only a later mark proves that the base has all revisions of a segment. See `shared_revision`.
-            names = mark_names("recorder", schedule, cluster_id_of(timeline))
-            mark = await asyncio.to_thread(read_mark, names) if read_mark else math.inf
-            earlier_revision = 0
             async for page in scan_segments(store, schedule, timeline):
-                needed = (item for item in page if item.span.last_revision >= revision or item.span.mark >= mark)
-                segments += (StoredSegment(schedule, item) for item in needed)
-                ends = (item.span.last_revision for item in page if item.span.mark < mark)
-                # After a loss of the key with the marks, later segments can have lower ones.
-                earlier_revision = max((earlier_revision, *(end for end in ends if end <= revision)))
-            marks[schedule] = _BaseMark(mark, earlier_revision)
-        return cls(store, segments, marks)
-
-    def shared_revision(self, schedule: str) -> int:
-        """Return the last of the schedule's revisions that the base is known to have, or 0.
-
-        Segments that have only recorders' marks repeat a mark. It stands only for the first of them.
-        """
-        mark, earlier_revision = self._marks[schedule]
-        marked = (item.span for item in self.segments if item.schedule == schedule and item.span.mark == mark)
-        return max(earlier_revision, min((span.last_revision for span in marked), default=0))
-
-    def was_recorded_during(self, base: Base, revision: int) -> bool:
-        """Whether a recorder was connected to etcd at this revision, while the backup was taken."""
-        start_ms, end_ms = to_milliseconds(base.started_at), to_milliseconds(base.usable_from)
-        return any(
-            span.first_revision - 1 <= revision <= span.last_revision
-            for span in (stored.span for stored in self.segments)
-            if span.since_ms < end_ms and start_ms <= span.until_ms
-        )
-
-    def leading_up_to(self, revision: int, schedule: str) -> list[StoredSegment]:
-        """Return the schedule's segments that have this revision, and those that precede them without a gap."""
-        segments: list[StoredSegment] = []
-        end = 0
-        for stored in self.segments:
-            span = stored.span
-            if stored.schedule == schedule and span.first_revision <= min(span.last_revision, revision):
-                if span.first_revision > end + 1:
-                    segments.clear()
-                segments.append(stored)
-                end = max(end, span.last_revision)
-        return segments if end >= revision else []
+                segments += (StoredSegment(schedule, item) for item in page if item.span.last_revision >= revision)
+        return cls(store, segments)
 
     async def route_to(self, revision: int, base: BackupManifest) -> list[Branch]:
         """Return the result of `find_route` for this timeline's base."""
@@ -226,7 +172,8 @@ async def locate(
     """Return a point that follows the base as a revision and a time. Only the segment with that point is read.
 
     Args:
-        time: The result is the last revision that had arrived at this time, and this time.
+        time: The result is the last revision that had arrived at this time, and the time up to which it has all
+            writes. That is earlier if the recorder was interrupted.
         revision: If `time` is None, the result is this revision, and its arrival if that is known and follows the base.
 
     Raises:
@@ -241,27 +188,48 @@ async def locate(
     if time is None:
         assert revision is not None, "the caller must specify a time or a revision"
         return revision, await _find_arrival(timeline, base, revision, reach)
-    return await _find_revision(timeline, base, time, reach), time
+    return await _find_revision(timeline, base, time, reach)
 
 
-async def _find_revision(timeline: Timeline, base: BackupManifest, time: datetime, reach: int) -> int:
+async def _find_revision(timeline: Timeline, base: BackupManifest, time: datetime, reach: int) -> tuple[int, datetime]:
     time_ms = to_milliseconds(time)
+    reachable = [stored for stored in timeline.segments if stored.span.first_revision <= reach + 1]
+    holders, complete_ms = _find_holders(reachable, time_ms)
     problem, nearest = None, reach
-    for stored in timeline.segments:
+    for stored in holders:
         span = stored.span
-        if span.since_ms <= time_ms <= span.until_ms and span.first_revision <= reach + 1:
-            arrivals = await timeline.read_arrivals(stored)
-            if isinstance(arrivals, Unusable):
-                problem, nearest = arrivals, max(span.first_revision - 1, base.latest_revision)
-                continue
-            revision = span.first_revision - 1 + sum(arrived_ms <= time_ms for arrived_ms in arrivals)
-            if revision < base.latest_revision:
-                raise _base_is_too_recent(base, time)
-            return revision
+        arrivals = await timeline.read_arrivals(stored)
+        if isinstance(arrivals, Unusable):
+            problem, nearest = arrivals, max(span.first_revision - 1, base.latest_revision)
+            continue
+        revision = span.first_revision - 1 + sum(arrived_ms <= time_ms for arrived_ms in arrivals)
+        if revision < span.first_revision and not span.is_timed:
+            continue
+        if revision < base.latest_revision:
+            raise _base_is_too_recent(base, time)
+        return revision, from_milliseconds(complete_ms)
     later = (stored.span for stored in timeline.segments if stored.span.since_ms > time_ms)
     if problem is None and any(span.first_revision <= base.latest_revision for span in later):
         raise _base_is_too_recent(base, time)
     raise await timeline.give_up(problem or Unusable("The segment with that time was deleted."), nearest)
+
+
+def _find_holders(segments: Sequence[StoredSegment], time_ms: int) -> tuple[list[StoredSegment], int]:
+    """Return the segments that can have the last revision of that time, and until when they have all writes.
+
+    In a short interruption, these are the segments that the recorder caught up on, newest first, and the one before it.
+    """
+    timed = [stored for stored in segments if stored.span.is_timed]
+    if covering := [stored for stored in timed if stored.span.since_ms <= time_ms <= stored.span.until_ms]:
+        return covering, time_ms
+    earlier = [stored for stored in timed if time_ms - MAX_INTERRUPTION_MS <= stored.span.until_ms < time_ms]
+    later = [stored for stored in timed if time_ms < stored.span.since_ms]
+    if not earlier or not later:
+        return [], time_ms
+    last = max(earlier, key=lambda stored: stored.span.until_ms)
+    missed = range(last.span.last_revision + 1, later[0].span.first_revision)
+    caught_up = [stored for stored in segments if not stored.span.is_timed and stored.span.last_revision in missed]
+    return [*reversed(caught_up), last], last.span.until_ms
 
 
 def _base_is_too_recent(base: BackupManifest, time: datetime) -> AgentError:

@@ -11,7 +11,6 @@ from etcd_operator.clients.etcd.auth import read_each
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX, ROLE_PREFIX, ROOT_ROLE, Permission
-from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, hex_id
 
 #: As the start of a range, this is the lowest key. As the end of a range, it means that there is no upper limit.
@@ -62,7 +61,7 @@ async def read_keys(client: EtcdClient, endpoint: Endpoint, revision: int, progr
     digest, count = hashlib.sha256(), 0
     async for page in read_pages(client, endpoint, UNBOUNDED, UNBOUNDED, revision=revision, max_keys=MAX_KEYS_PER_PAGE):
         digest.update(encode_keys(page.pairs))
-        count += sum(not is_mark_key(pair.key) for pair in page.pairs)
+        count += len(page.pairs)
         progress.done = count
     return Keys(count=count, digest=digest.hexdigest())
 

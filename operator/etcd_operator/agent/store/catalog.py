@@ -11,7 +11,6 @@ from etcd_operator.agent.store.errors import StoreError, is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.agent.store.segments import read_recordings
-from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import DATA_NAME
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
@@ -26,7 +25,7 @@ ManifestCache = dict[tuple[str, datetime], BackupManifest]
 
 
 async def read_catalog(store: BackupStore) -> Catalog:
-    """Return the backups, segments and announcements. Other files are ignored. Raises `StoreError`."""
+    """Return the backups and segments. Other files are ignored. Raises `StoreError`."""
     catalog = await read_backups(store, await store.list(), {})
     return replace(catalog, recordings=await read_recordings(store))
 
@@ -43,23 +42,7 @@ async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache:
         batch = names[start : start + MAX_CONCURRENT_READS]
         backups += await asyncio.gather(*(_describe(store, name, files, name in data_times, cache) for name in batch))
     backups += [_without_manifest(name, data_times[name]) for name in data_times.keys() - names]
-    announcements = sorted(filter(None, map(Announcement.parse, files)), key=lambda item: item.requested_at)
-    return Catalog(
-        backups=tuple(sorted(filter(None, backups), key=_position)),
-        announcements=tuple(announcements),
-        has_unreadable_files=None in backups,
-    )
-
-
-async def try_read_backups(store: BackupStore, files: Mapping[str, datetime]) -> Catalog:
-    """Like `read_backups`, but return an empty catalog after any error except a `StoreError`."""
-    try:
-        return await read_backups(store, files, {})
-    except StoreError:
-        raise
-    except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
-        print(f"Cannot read the backups: {error!r}", flush=True)
-        return Catalog()
+    return Catalog(backups=tuple(sorted(filter(None, backups), key=_position)), has_unreadable_files=None in backups)
 
 
 async def select_schedules_of(store: BackupStore, cluster: str, schedules: Set[str]) -> set[str]:
@@ -69,7 +52,13 @@ async def select_schedules_of(store: BackupStore, cluster: str, schedules: Set[s
     listed = await store.list()
     manifests = filter(None, map(_MANIFEST_NAME.fullmatch, listed))
     files = {match[0]: listed[match[0]] for match in manifests if parse_schedule_name(match[1]) in schedules}
-    return (await try_read_backups(store, files)).schedules_of(cluster)
+    try:
+        return (await read_backups(store, files, {})).schedules_of(cluster)
+    except StoreError:
+        raise
+    except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
+        print(f"Cannot read the backups: {error!r}", flush=True)
+        return set()
 
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:

@@ -24,7 +24,6 @@ from aetcd import rpc
 from etcd_operator.clients.etcd import limits, messages
 from etcd_operator.core.etcd.auth import Access, Action, AuthChange, AuthStatus, Permission
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, MAX_DETAIL_CHARS, ErrorKind, EtcdError, error_from
-from etcd_operator.core.etcd.marks import KEY_PREFIX
 from etcd_operator.core.etcd.model import (
     Alarm,
     AlarmKind,
@@ -459,22 +458,13 @@ class EtcdClient:
         serializable: bool = False,
         timeout: float = 10.0,
     ) -> tuple[int, int]:
-        """Return the number of keys under `prefix` at `revision` (0 for the latest), and the current revision.
-
-        The number of all keys does not include the marks. See `core.etcd.marks`.
-        """
+        """Return the number of keys under `prefix` at `revision` (0 for the latest), and the current revision."""
         keys = Permission.for_prefix(prefix, Access.READ)
         request = rpc.RangeRequest(
             key=keys.key, range_end=keys.range_end, count_only=True, revision=revision, serializable=serializable
         )
         response = await self._call(endpoint, "KV", "Range", request, rpc.RangeResponse, timeout)
-        count, current = int(response.count), int(response.header.revision)
-        if count and not prefix:
-            marks, _ = await self.count(
-                endpoint, KEY_PREFIX, revision=revision or current, serializable=serializable, timeout=timeout
-            )
-            count -= marks
-        return count, current
+        return int(response.count), int(response.header.revision)
 
     # Connections
 

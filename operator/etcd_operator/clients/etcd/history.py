@@ -1,10 +1,11 @@
-"""Reads etcd's revisions from a watch, and reads and leaves marks. All methods can raise `EtcdError`."""
+"""Reads etcd's revisions from a watch. No method changes etcd's data, and all can raise `EtcdError`."""
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator, Sequence
-from contextlib import aclosing, contextmanager, suppress
-from dataclasses import dataclass, field, replace
-from typing import Any, Final, NamedTuple, Self
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from contextlib import aclosing, contextmanager
+from dataclasses import dataclass
+from itertools import groupby
+from typing import Any, Final, Self
 
 import grpc.aio
 from aetcd import rpc
@@ -13,23 +14,26 @@ from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.clients.etcd.limits import parse_response
 from etcd_operator.clients.etcd.messages import RoleList
 from etcd_operator.core.continuous.owners import OwnerRoles
-from etcd_operator.core.etcd.auth import Access, Permission, decode_owner_role
+from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError, error_from
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
-from etcd_operator.core.etcd.marks import (
-    KEY_PREFIX,
-    MAX_LEASE_MARK,
-    MarkNames,
-    Marks,
-    is_key_mark,
-    is_recorder_mark_key,
-    next_mark,
-    parse_key_mark,
-)
-from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.etcd.model import Endpoint
+from etcd_operator.core.protobuf import encode_fields
 
-#: etcd splits a watch response at its `max-request-bytes`, which users can raise.
-_MAX_MESSAGE_BYTES: Final = 256 * 2**20
+#: For one response of a watch, which has up to `_MAX_RESPONSE_REVISIONS` whole revisions. Parsing can take ten times
+#: as much memory. A watch could ask for fragments instead, but etcd needs minutes to split a large deletion.
+MAX_RESPONSE_BYTES: Final = 16 * 2**20
+#: etcd's `watchBatchMaxRevs`.
+_MAX_RESPONSE_REVISIONS: Final = 1000
+#: For each response, etcd loads all that a watch is behind, under a lock that writes need (etcd-io/etcd#22264).
+#: At these limits, that delays a write by about 50 ms.
+MAX_BACKLOG_REVISIONS: Final = 10_000
+MAX_BACKLOG_BYTES: Final = 32 * 2**20
+#: With etcd's default limit for a request, this many puts are always within `MAX_BACKLOG_BYTES`.
+_FIRST_SAMPLE_REVISIONS: Final = 15
+_SAMPLE_GROWTH: Final = 4
+#: That of WatchResponse in api/etcdserverpb/rpc.proto.
+_EVENTS_FIELD: Final = 11
 #: A fixed flow control window limits the data that gRPC buffers.
 _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 4 * 2**20))
 #: A member without a leader ends the watch, instead of staying silent (api/v3rpc/rpctypes/md.go).
@@ -37,9 +41,6 @@ _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 _TIMEOUT_SECONDS: Final = 5.0
 #: etcd visits each key of its index to count them.
 _COUNT_TIMEOUT_SECONDS: Final = 25.0
-#: A mark follows its revision within one batch, so these limit only the search for one that a rollback has removed.
-_MAX_SEARCHED_REVISIONS: Final = 100_000
-_SEARCH_TIMEOUT_SECONDS: Final = 10.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -50,7 +51,6 @@ class Change:
         events: The events in their order, as a serialized WatchResponse.
         lease_ids: The leases that its puts attach keys to.
         fingerprint, previous_fingerprint: Those of this revision and the one before it. See `core.etcd.fingerprint`.
-        is_recorder_mark: It only puts the mark of a recorder.
     """
 
     revision: int
@@ -58,12 +58,13 @@ class Change:
     lease_ids: tuple[int, ...]
     fingerprint: int = 0
     previous_fingerprint: int = 0
-    is_recorder_mark: bool = field(default=False, compare=False)
 
 
-class _KeyMark(NamedTuple):
-    mark: int = 0
-    mod_revision: int = 0
+class ResponseTooLargeError(EtcdError):
+    """The next revisions exceed `MAX_RESPONSE_BYTES`. Like compacted ones, they cannot be recorded."""
+
+    def __init__(self) -> None:
+        super().__init__(ErrorKind.COMPACTED, f"the next revisions exceed {MAX_RESPONSE_BYTES >> 20} MiB")
 
 
 @contextmanager
@@ -71,14 +72,16 @@ def _etcd_errors() -> Iterator[None]:
     try:
         yield
     except grpc.aio.AioRpcError as error:
+        if "message larger than max" in (error.details() or ""):
+            raise ResponseTooLargeError from None
         raise error_from(error.code().name, error.details() or "") from None
 
 
 class HistoryReader:
-    """A connection to the etcd that is recorded or backed up."""
+    """A connection to the etcd that is recorded."""
 
     def __init__(self, endpoint: Endpoint) -> None:
-        self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=_MAX_MESSAGE_BYTES)
+        self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=MAX_RESPONSE_BYTES)
         self._keys = rpc.KVStub(self._channel)
         self._leases = rpc.LeaseStub(self._channel)
 
@@ -126,137 +129,6 @@ class HistoryReader:
             request = rpc.LeaseTimeToLiveRequest(ID=lease_id)
             return int((await self._leases.LeaseTimeToLive(request, timeout=_TIMEOUT_SECONDS)).grantedTTL)
 
-    async def has_alarm(self) -> bool:
-        with _etcd_errors():
-            request = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
-            return bool((await rpc.MaintenanceStub(self._channel).Alarm(request, timeout=_TIMEOUT_SECONDS)).alarms)
-
-    async def read_mark(self, names: MarkNames, expected: int = 0, since_revision: int = 0) -> int:
-        """Return the owner's newest mark, or 0. This needs a leader. See `core.etcd.marks`.
-
-        Args:
-            since_revision: The revision for which the `expected` mark was left, or 0. If a client has deleted the key
-                since, for example with all others, the mark still counts while etcd's history has it.
-        """
-        if mark := await self._find_key_mark(names.key, await self._read_key(names.key), expected, since_revision):
-            return mark
-        # The leases cannot be read at one moment, and a busy recorder rotates them. One pass could miss all.
-        passes = [await asyncio.gather(*map(self.granted_ttl, names.lease_ids)) for _ in range(2)]
-        return max(map(max, passes))
-
-    async def advance_mark(
-        self,
-        names: MarkNames,
-        expected: int,
-        now_seconds: float,
-        *,
-        since_revision: int = 0,
-        has_seen_keys: bool = False,
-    ) -> Marks:
-        """Leave a mark that stands for all writes so far, unless etcd has an alarm or has lost the `expected` one.
-
-        A new mark would hide that loss from the next caller, if this one then failed.
-
-        Args:
-            since_revision: See `read_mark`.
-            has_seen_keys: The caller saves some keys. Otherwise, no key is put into an etcd that has only marks, and
-                an existing one counts as left. Two empty backups with different revisions would pause retention.
-        """
-        stored = await self._read_key(names.key)
-        key_mark = await self._find_key_mark(names.key, stored, expected, since_revision)
-        ttls = [0] if key_mark else await asyncio.gather(*map(self.granted_ttl, names.lease_ids))
-        marks = Marks(expected=expected, found=max(key_mark, *ttls))
-        if marks.is_missing:
-            return marks
-        can_use_lease = marks.found < MAX_LEASE_MARK
-        needs_key = not can_use_lease or await self._has_authentication()
-        if needs_key and (has_seen_keys or await self._has_other_keys()):
-            mark = next_mark(marks.found, now_seconds, is_key=True)
-            return replace(marks, left=await self._put_mark(names.key, mark, stored.mod_revision))
-        if can_use_lease:
-            return replace(marks, left=await self._rotate(names.lease_ids, ttls, next_mark(marks.found, now_seconds)))
-        return replace(marks, left=marks.found)
-
-    async def _has_authentication(self) -> bool:
-        with _etcd_errors():
-            status = await rpc.AuthStub(self._channel).AuthStatus(rpc.AuthStatusRequest(), timeout=_TIMEOUT_SECONDS)
-        return bool(status.enabled)
-
-    async def _has_other_keys(self) -> bool:
-        _, revision = await self.head()
-        return await self._count_keys(revision) > await self._count_keys(revision, KEY_PREFIX)
-
-    async def _read_key(self, key: bytes, revision: int = 0) -> _KeyMark:
-        with _etcd_errors():
-            response = await self._keys.Range(rpc.RangeRequest(key=key, revision=revision), timeout=_TIMEOUT_SECONDS)
-        return next((_KeyMark(parse_key_mark(pair.value), pair.mod_revision) for pair in response.kvs), _KeyMark())
-
-    async def _find_key_mark(self, key: bytes, stored: _KeyMark, expected: int, since_revision: int) -> int:
-        """Return the stored mark. If that is lower than expected, look for a higher one in etcd's history."""
-        if stored.mark >= expected or not is_key_mark(expected) or not since_revision:
-            return stored.mark
-        cluster_id, revision = await self.head()
-        if revision <= since_revision:
-            return stored.mark
-        start = max(since_revision, await self.oldest_revision(revision))
-        mark = max(stored.mark, (await self._read_key(key, start)).mark)
-        last_revision = min(revision, since_revision + _MAX_SEARCHED_REVISIONS)
-        if mark >= expected or start >= last_revision:
-            return mark
-        # The key can have been written and deleted after `start`. A mark that is not found in time counts as lost.
-        with suppress(TimeoutError):
-            revisions = self._watch_revisions(cluster_id, start + 1)
-            async with asyncio.timeout(_SEARCH_TIMEOUT_SECONDS), aclosing(revisions):
-                async for events in revisions:
-                    mark = max((mark, *(parse_key_mark(item.kv.value) for item in events if item.kv.key == key)))
-                    if mark >= expected or events[0].kv.mod_revision >= last_revision:
-                        break
-        return mark
-
-    async def _put_mark(self, key: bytes, mark: int, mod_revision: int) -> int:
-        """Return the mark that the key has afterward, even if another pod was faster, or 0 during an alarm."""
-        is_unchanged = rpc.Compare(key=key, target=rpc.Compare.MOD, result=rpc.Compare.EQUAL, mod_revision=mod_revision)
-        put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=str(mark).encode()))
-        try:
-            with _etcd_errors():
-                request = rpc.TxnRequest(compare=[is_unchanged], success=[put])
-                response = await self._keys.Txn(request, timeout=_TIMEOUT_SECONDS)
-        except EtcdError as error:
-            if error.kind not in (ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
-                raise
-            return 0
-        if response.succeeded:
-            return mark
-        stored = await self._read_key(key)
-        return stored.mark or await self._put_mark(key, mark, stored.mod_revision)  # A client can have deleted the key.
-
-    async def _rotate(self, lease_ids: Sequence[int], ttls: Sequence[int], mark: int) -> int:
-        """Of two pods that do this at once, neither revokes the newest mark, unless it stalls for two of them."""
-        newest = ttls.index(max(ttls))
-        for index, lease_id in enumerate(lease_ids):
-            if ttls[index] and index != newest:
-                await self._revoke(lease_id)
-        return await self._grant(lease_ids[(newest + 1) % len(lease_ids)], mark)
-
-    async def _revoke(self, lease_id: int) -> None:
-        try:
-            with _etcd_errors():
-                await self._leases.LeaseRevoke(rpc.LeaseRevokeRequest(ID=lease_id), timeout=_TIMEOUT_SECONDS)
-        except EtcdError as error:
-            if error.kind not in (ErrorKind.NOT_FOUND, ErrorKind.CORRUPT):
-                raise
-
-    async def _grant(self, lease_id: int, ttl: int) -> int:
-        """Return the TTL that the lease has afterward, even if another pod was faster, or 0 during an alarm."""
-        try:
-            with _etcd_errors():
-                await self._leases.LeaseGrant(rpc.LeaseGrantRequest(ID=lease_id, TTL=ttl), timeout=_TIMEOUT_SECONDS)
-        except EtcdError as error:
-            if error.kind not in (ErrorKind.ALREADY_EXISTS, ErrorKind.NO_SPACE, ErrorKind.CORRUPT):
-                raise
-            return await self.granted_ttl(lease_id)
-        return ttl
-
     async def owners(self, cluster_id: int) -> OwnerRoles:
         """List the owner roles. The request is a Raft entry, so the result is exact for the revision in its header."""
         with _etcd_errors():
@@ -268,45 +140,73 @@ class HistoryReader:
         names = map(decode_owner_role, response.roles)
         return OwnerRoles(response.header.revision, frozenset(filter(None, names)))
 
-    async def watch(self, cluster_id: int, after_revision: int) -> AsyncGenerator[Change, None]:
-        """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded."""
-        key_count = await self._count_keys(after_revision)
-        previous_fingerprint = _fingerprint((), key_count)
-        # Some releases omit deletions if a watch starts at the compacted revision (etcd-io/etcd#18089 and #19179).
-        async with aclosing(self._watch_revisions(cluster_id, after_revision)) as revisions:
-            async for events in revisions:
-                if events[0].kv.mod_revision <= after_revision:
-                    previous_fingerprint = _fingerprint(events, key_count)
-                    continue
-                key_count += _count_added_keys(events)
-                fingerprint = _fingerprint(events, key_count)
-                yield _change_of(events, fingerprint, previous_fingerprint, hex_id(cluster_id))
-                previous_fingerprint = fingerprint
+    async def is_backlog_small(self, cluster_id: int, after_revision: int, present_revision: int) -> bool:
+        """Return whether a watch can catch up from that revision without holding up etcd's clients.
 
-    async def _count_keys(self, revision: int, prefix: str = "") -> int:
-        keys = Permission.for_prefix(prefix, Access.READ)
+        etcd does not report the size of its history. This therefore reads ever more of the latest revisions, and stops
+        before a sample would exceed the limit.
+        """
+        backlog, count = present_revision - after_revision, _FIRST_SAMPLE_REVISIONS
+        if backlog > MAX_BACKLOG_REVISIONS:
+            return False
+        while count < backlog:
+            try:
+                revision_bytes = await self._average_revision_bytes(cluster_id, present_revision - count + 1, count)
+            except EtcdError as error:
+                if error.kind not in (ErrorKind.COMPACTED, ErrorKind.TIMEOUT):
+                    raise
+                return False  # A sample that takes this long must not be repeated.
+            count = min(count * _SAMPLE_GROWTH, backlog)
+            if count * revision_bytes > MAX_BACKLOG_BYTES:
+                return False
+        return True
+
+    async def _average_revision_bytes(self, cluster_id: int, first_revision: int, count: int) -> float:
+        async with aclosing(self._watch_events(cluster_id, first_revision, _TIMEOUT_SECONDS)) as batches:
+            events = await anext(batches)
+        size_bytes: int = sum(event.ByteSize() for event in events)
+        return size_bytes / min(count, _MAX_RESPONSE_REVISIONS)
+
+    async def watch(self, cluster_id: int, after_revision: int, *, reread: bool = True) -> AsyncGenerator[Change, None]:
+        """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded.
+
+        Args:
+            reread: Also read `after_revision`, without which the first `previous_fingerprint` has no checksum.
+        """
+        key_count = await self._count_keys(after_revision)
+        previous_fingerprint = fingerprint_of((), (), key_count)
+        # Some releases omit deletions if a watch starts at the compacted revision (etcd-io/etcd#18089 and #19179).
+        first_revision = after_revision if reread else after_revision + 1
+        async with aclosing(self._watch_events(cluster_id, first_revision)) as batches:
+            async for batch in batches:
+                for revision, events in groupby(batch, key=lambda event: event.kv.mod_revision):
+                    writes = _Writes(events)
+                    if revision <= after_revision:
+                        previous_fingerprint = writes.fingerprint(key_count)
+                        continue
+                    key_count += writes.added_keys
+                    change = writes.to_change(revision, key_count, previous_fingerprint)
+                    previous_fingerprint = change.fingerprint
+                    yield change
+
+    async def _count_keys(self, revision: int) -> int:
         with _etcd_errors():
-            request = rpc.RangeRequest(key=keys.key, range_end=keys.range_end, count_only=True, revision=revision)
+            request = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=revision)
             return int((await self._keys.Range(request, timeout=_COUNT_TIMEOUT_SECONDS)).count)
 
-    async def _watch_revisions(self, cluster_id: int, first_revision: int) -> AsyncGenerator[Sequence[Any], None]:
-        """Yield the events of each revision."""
-        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first_revision, fragment=True)
-        call = rpc.WatchStub(self._channel).Watch(metadata=_REQUIRE_LEADER)
-        events: list[Any] = []
+    async def _watch_events(
+        self, cluster_id: int, first_revision: int, timeout_seconds: float | None = None
+    ) -> AsyncGenerator[Sequence[Any], None]:
+        """Yield the events of each response. The timeout applies to the whole watch."""
+        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first_revision)
+        call = rpc.WatchStub(self._channel).Watch(metadata=_REQUIRE_LEADER, timeout=timeout_seconds)
         try:
             with _etcd_errors():
                 await call.write(rpc.WatchRequest(create_request=create))
                 while (response := await call.read()) is not grpc.aio.EOF:
                     _check_response(response, cluster_id)
-                    for event in response.events:
-                        if events and event.kv.mod_revision != events[0].kv.mod_revision:
-                            yield events
-                            events = []
-                        events.append(event)
-                    if events and not response.fragment:  # Only a fragment can end within a revision.
-                        yield events
-                        events = []
+                    if response.events:
+                        yield response.events
         except asyncio.InvalidStateError:  # gRPC raises this for a write to a call that has already failed.
             raise error_from((await call.code()).name, await call.details() or "") from None
         finally:
@@ -323,30 +223,37 @@ def _check_response(response: Any, cluster_id: int) -> None:
         raise error_from("UNKNOWN", response.cancel_reason or "the watch was canceled")
 
 
-def _count_added_keys(events: Sequence[Any]) -> int:
-    """Return the number of created keys minus that of deleted ones."""
-    created: int = sum(event.kv.version == 1 for event in events)
-    deleted: int = sum(event.type == rpc.Event.DELETE for event in events)
-    return created - deleted
+class _Writes:
+    """The events of one revision, read in a single pass. A deletion has too many to keep an object for each."""
 
+    def __init__(self, events: Iterable[Any]) -> None:
+        self._encoded = bytearray()
+        self._puts: list[Any] = []
+        self._deleted_keys: list[bytes] = []
+        for event in events:
+            self._encoded += encode_fields({_EVENTS_FIELD: event.SerializeToString()})
+            if event.type == rpc.Event.PUT:
+                self._puts.append(event.kv)
+            else:
+                self._deleted_keys.append(event.kv.key)
 
-def _fingerprint(events: Sequence[Any], key_count: int) -> int:
-    puts = [event.kv.SerializeToString() for event in events if event.type == rpc.Event.PUT]
-    return fingerprint_of(puts, [event.kv.key for event in events if event.type == rpc.Event.DELETE], key_count)
+    @property
+    def added_keys(self) -> int:
+        """The number of created keys minus that of deleted ones."""
+        return len([pair for pair in self._puts if pair.version == 1]) - len(self._deleted_keys)
 
+    def fingerprint(self, key_count: int) -> int:
+        return fingerprint_of([pair.SerializeToString() for pair in self._puts], self._deleted_keys, key_count)
 
-def _change_of(events: Sequence[Any], fingerprint: int, previous_fingerprint: int, cluster_id: str) -> Change:
-    revision = events[0].kv.mod_revision
-    # etcd rejects such a transaction, but overlooks some that are nested or that delete all keys from a given one.
-    if len({event.kv.key for event in events}) < len(events):
-        raise EtcdError(ErrorKind.COMPACTED, f"revision {revision} changes one key twice, so it cannot be replayed")
-    return Change(
-        revision=revision,
-        events=rpc.WatchResponse(events=events).SerializeToString(),
-        lease_ids=tuple({event.kv.lease for event in events} - {0}),
-        fingerprint=fingerprint,
-        previous_fingerprint=previous_fingerprint,
-        is_recorder_mark=all(
-            item.type == rpc.Event.PUT and is_recorder_mark_key(item.kv.key, cluster_id) for item in events
-        ),
-    )
+    def to_change(self, revision: int, key_count: int, previous_fingerprint: int) -> Change:
+        put_keys = {pair.key for pair in self._puts}
+        # etcd rejects such a transaction, but overlooks some that are nested or that delete all keys from a given one.
+        if len(put_keys) < len(self._puts) or not put_keys.isdisjoint(self._deleted_keys):
+            raise EtcdError(ErrorKind.COMPACTED, f"revision {revision} changes one key twice, so it cannot be replayed")
+        return Change(
+            revision=revision,
+            events=bytes(self._encoded),
+            lease_ids=tuple({pair.lease for pair in self._puts} - {0}),
+            fingerprint=self.fingerprint(key_count),
+            previous_fingerprint=previous_fingerprint,
+        )

@@ -8,7 +8,6 @@ from datetime import datetime, timedelta
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
-from etcd_operator.api.schedule import SCHEDULE_LABEL
 from etcd_operator.clients.kube.backup_users import find_backup_users
 from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
@@ -18,7 +17,6 @@ from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, TEST_REST
 from etcd_operator.controllers.backup.state import Observation, is_saving
 from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.presence import MAX_EXPECTED
-from etcd_operator.core.backup.restorable import contents_of
 from etcd_operator.core.backup.store_access import store_access, store_identity
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.kube.names import Manifest
@@ -61,26 +59,7 @@ class Observer:
         siblings = [] if SAFETY_SNAPSHOT_LABEL in metadata.labels else await self._list_siblings(observed.backup)
         fingerprints = [presence.fingerprint for _, presence in sorted(siblings, key=lambda item: item[1].since)]
         half = MAX_EXPECTED // 2  # A lifecycle rule deletes the oldest, and a restore needs the newest.
-        expected = (*fingerprints[:half], *fingerprints[half:][-half:])
-        return replace(observed, accepted=accepted, expected=expected, last_mark=await self._read_last_mark(observed))
-
-    async def _read_last_mark(self, observed: Observation) -> int:
-        """Return the mark that etcd had after the last complete backup of the same schedule, or 0."""
-        metadata = observed.backup.metadata
-        if SCHEDULE_LABEL not in metadata.labels or observed.cluster is None:
-            return 0
-        cluster_id = observed.cluster.status.cluster_id
-
-        def describe(raw: Manifest) -> tuple[str, str, int] | None:
-            other = EtcdBackup.model_validate(raw)
-            marks = contents_of(other).marks
-            is_comparable = other.status.phase == "Completed" and other.status.cluster_id == cluster_id
-            created_at = raw["metadata"]["creationTimestamp"]
-            return (created_at, other.metadata.name, marks.newest) if marks and is_comparable else None
-
-        labels = {SCHEDULE_LABEL: metadata.labels[SCHEDULE_LABEL]}
-        earlier = await self._cache.scan(ETCDBACKUPS, metadata.namespace, describe, labels=labels)
-        return max(earlier)[-1] if earlier else 0
+        return replace(observed, accepted=accepted, expected=(*fingerprints[:half], *fingerprints[half:][-half:]))
 
     async def _list_siblings(self, backup: EtcdBackup) -> Sequence[tuple[str, Presence]]:
         """Return the names of the cluster's EtcdBackups that have had files in the same store, from the cache."""

@@ -90,13 +90,7 @@ def job_settings(backup: EtcdBackup, cluster: EtcdCluster | None) -> HelperSpec:
 
 
 def build_save_job(
-    backup: EtcdBackup,
-    cluster: EtcdCluster,
-    *,
-    image: str,
-    history: Iterable[str] = (),
-    expected: Sequence[str] = (),
-    last_mark: int = 0,
+    backup: EtcdBackup, cluster: EtcdCluster, *, image: str, history: Iterable[str] = (), expected: Sequence[str] = ()
 ) -> Manifest:
     """Build the Job that saves a snapshot of the cluster to the store. See `agent.backup.save.Task` for the options."""
     access = store_access(backup.spec.store, backup.metadata.name)
@@ -118,7 +112,6 @@ def build_save_job(
         "restore_source": _restore_source(backup),
         "schedule": backup.metadata.labels.get(SCHEDULE_LABEL, ""),
         "expected": expected,
-        "last_mark": last_mark,
     }
     access = with_etcd_client(access, cluster.metadata.name, has_tls=tls)
     containers = [_save_container(access, image, task)]

@@ -56,8 +56,6 @@ class Observation:
     #: that use the same store.
     accepted: tuple[str, ...] = ()
     expected: tuple[str, ...] = ()
-    #: For a new Job: the mark that etcd had after the schedule's last backup, or 0. See `core.etcd.marks`.
-    last_mark: int = 0
     #: For a saved backup: the other EtcdBackups whose status its listing refutes, and whether their files exist.
     refuted: tuple[tuple[Manifest, bool], ...] = ()
     #: For a new Job: the IDs of this Kubernetes cluster. See `clients.kube.site`.

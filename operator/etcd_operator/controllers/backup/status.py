@@ -219,8 +219,7 @@ def _backup_details(observed: Observation) -> dict[str, Any]:
         # The agent accepts an existing backup only if it has the recipients of the spec.
         is_encrypted = bool(observed.backup.spec.recipients)
         catalog = observed.backup.status.internal.catalog or parse_summary(result.get("catalog"), observed.at)
-        internal = {name: result.get(name) or None for name in ("key_ages", "marks", "lost_revision")}
-        internal["catalog"] = catalog
+        internal = {"key_ages": result.get("key_ages"), "catalog": catalog}
         return {**_details_from_manifest(result), "encrypted": is_encrypted, "internal": internal}
     previous = observed.backup.status
     fields = EtcdBackupStatus.model_fields.keys() - _RECOMPUTED_FIELDS

@@ -8,6 +8,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.core.backup.encryption import IdentitySecret
+from etcd_operator.core.backup.metadata import KEY_SNAPSHOT_ID_CHARS, KEY_SNAPSHOT_INFIX
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
@@ -69,4 +70,4 @@ class KeyRestorePlan(Plan):
 
 def snapshot_name(restore: EtcdKeyRestore) -> str:
     """Return the name of the safety snapshot."""
-    return f"{restore.metadata.name}-before-{restore.metadata.uid[:8]}"
+    return f"{restore.metadata.name}{KEY_SNAPSHOT_INFIX}{restore.metadata.uid[-KEY_SNAPSHOT_ID_CHARS:]}"

@@ -3,8 +3,6 @@
 The controller requests a restore by writing an annotation on the EtcdCluster, and withdraws the request by removing it.
 """
 
-from dataclasses import replace
-
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan.rules import plan_restore
@@ -12,7 +10,6 @@ from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.controllers.restore.status import build_status, refresh_finished_status
 from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.problem import sentences
 from etcd_operator.core.steps import MergePatch, Plan
 from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
 from etcd_operator.runtime.executor import Executor
@@ -41,15 +38,13 @@ class EtcdRestoreController(BaseController[Memory]):
             self._set_dependencies(memory)
             return Result()
         self._set_dependencies(memory, *_dependency_keys(memory.key, observed))
-        observed = replace(observed, rejections=memory.failed_writes.rejections(self._clock.monotonic()))
         plan = plan_restore(observed)
         try:
             await Executor.of(self._context, memory, raw).execute(plan.steps)
         except RejectedError as rejected:
             if observed.has_ended or observed.restore.status.rollback == "Rejected":
                 raise  # A final status does not change, and neither does a rejection.
-            message = sentences(rejected.problem.message, rejected.step.reason)
-            plan = Plan(problem=replace(rejected.problem, message=message))
+            plan = Plan(problem=rejected.problem)
         if observed.has_ended:
             if not memory.terminating and not observed.is_failure_unrecorded:
                 await self._write_status(memory.key, raw, refresh_finished_status(observed), ())

@@ -1,15 +1,13 @@
 """Reads an EtcdRestore and its dependencies from Kubernetes. Never contacts etcd or a backup store."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES, PODS
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
@@ -18,7 +16,6 @@ from etcd_operator.clients.kube.restore_source import (
     resolve_restore_source,
 )
 from etcd_operator.clients.kube.store_pods import StoreRunReader
-from etcd_operator.controllers.restore.plan.announcement import find_due_announcements
 from etcd_operator.controllers.restore.state import (
     Observation,
     describe_blocking_restore,
@@ -52,10 +49,9 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
         return None
     observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=restore.status.source or _UNSELECTED)
     observed = await _with_dependencies(kube, runs, observed)
-    announcements = tuple([await runs.observe(run) for run in find_due_announcements(observed)])
-    needed = {run.task.name for run in (observed.search, *announcements) if run}
-    obsolete_pods = tuple(pod for pod in await _list_own_pods(kube, restore) if pod.name not in needed)
-    return replace(observed, announcements=announcements, obsolete_pods=obsolete_pods)
+    needed = observed.search.task.name if observed.search else ""
+    obsolete_pods = tuple(pod for pod in await _list_own_pods(kube, restore) if pod.name != needed)
+    return replace(observed, obsolete_pods=obsolete_pods)
 
 
 async def _list_own_pods(kube: Kube, restore: EtcdRestore) -> Sequence[Pod]:
@@ -89,31 +85,12 @@ async def _with_dependencies(kube: Kube, runs: StoreRunReader, observed: Observa
         observed = replace(observed, earlier_snapshot=await _read_backup(kube, namespace, earlier))
     snapshot = await _read_backup(kube, namespace, observed.snapshot_name)
     observed = replace(observed, schedules=await find_schedules(kube, namespace, observed.cluster_name))
-    if not observed.schedules:
-        with suppress(TooLarge):  # Another object must not prevent a restore.
-            observed = replace(observed, last_backup=await _find_last_backup(kube, namespace, observed.cluster_name))
     return replace(observed, snapshot=snapshot, blocking_restore=await _find_blocking_restore(kube, observed))
 
 
 async def _read_backup(kube: Kube, namespace: str, name: str) -> EtcdBackup | None:
     backup = await kube.get(ETCDBACKUPS, namespace, name)
     return EtcdBackup.model_validate(backup) if backup else None
-
-
-async def _find_last_backup(kube: Kube, namespace: str, cluster: str) -> EtcdBackup | None:
-    """Prefer a backup in an object store, which outlives the Kubernetes cluster and is the source of a rebuild."""
-
-    def rank(manifest: Manifest) -> tuple[bool, datetime, str] | None:
-        if manifest["spec"]["clusterRef"]["name"] != cluster:
-            return None
-        backup = EtcdBackup.model_validate(manifest)
-        status = backup.status
-        if status.phase != "Completed" or status.started_at is None or SAFETY_SNAPSHOT_LABEL in backup.metadata.labels:
-            return None
-        return backup.spec.store.volume is None, status.started_at, backup.metadata.name
-
-    backups = await kube.scan(ETCDBACKUPS, namespace, rank)
-    return await _read_backup(kube, namespace, max(backups)[-1]) if backups else None
 
 
 async def _find_blocking_restore(kube: Kube, observed: Observation) -> str:

@@ -23,7 +23,6 @@ from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import FINISHED_REQUEST, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
-from etcd_operator.core.rejections import Rejections
 from etcd_operator.core.steps import SetStatus
 
 #: After this time in the phase Staging or RollingBack, the status says where to look for a delay.
@@ -43,9 +42,7 @@ class Observation:
     source: RestoreSource | Problem
     #: The pod that selects the data, until its result is recorded.
     search: StoreRun | None = None
-    #: The pods that announce the restore or rollback in the spec, until it is submitted.
-    announcements: tuple[StoreRun, ...] = ()
-    #: The pods of both kinds that are no longer needed.
+    #: Such pods that are no longer needed.
     obsolete_pods: tuple[Pod, ...] = ()
     #: The safety snapshot, which is a backup of the data that the restore or rollback in the spec replaces.
     snapshot: EtcdBackup | None = None
@@ -59,10 +56,6 @@ class Observation:
     identity: IdentitySecret | None = None
     #: The cluster's EtcdBackupSchedules by name. Not read while the EtcdCluster has the request for the restore.
     schedules: Mapping[str, EtcdBackupScheduleSpec] = field(default_factory=dict)
-    #: Without a schedule: the EtcdBackup whose store a rebuild would most likely use.
-    last_backup: EtcdBackup | None = None
-    #: The writes of earlier reconciles that the API server has rejected.
-    rejections: Rejections = field(default_factory=dict)
 
     @property
     def id(self) -> str:

@@ -30,7 +30,6 @@ _PHASE_BY_REASON: dict[str, str] = {
 _ROLLBACK_WAITS = (
     RestoreReason.SNAPSHOTTING,
     RestoreReason.SNAPSHOT_FAILED,
-    RestoreReason.ANNOUNCING,
     RestoreReason.AVAILABILITY_UNKNOWN,
     RestoreReason.WAITING_FOR_OTHER_RESTORE,
     RestoreReason.REQUEST_REJECTED,

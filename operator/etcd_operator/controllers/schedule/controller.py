@@ -19,9 +19,9 @@ from etcd_operator.controllers.schedule.execute import ScheduleExecutor
 from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_recorder
 from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
 from etcd_operator.controllers.schedule.plan.recorder import (
-    STEADY_POLL_SECONDS,
     find_recording_problem,
     next_base_time,
+    next_report_seconds,
     not_recording,
     plan_recorder,
     stop_unwanted_recorder,
@@ -231,6 +231,6 @@ def _next_reconcile(observed: Observation, run_delay: float | None, *problems: P
     if (base_time := next_base_time(observed)) and base_time > observed.at:
         delays.append((base_time - observed.at).total_seconds())
     delay = min(filter(None, delays), default=None)
-    if should_record(observed) and (delay is None or delay > STEADY_POLL_SECONDS):
-        return Result(requeue_after=STEADY_POLL_SECONDS, priority=Priority.BACKGROUND)
+    if should_record(observed) and (delay is None or delay > next_report_seconds(observed)):
+        return Result(requeue_after=next_report_seconds(observed), priority=Priority.BACKGROUND)
     return Result(requeue_after=delay)

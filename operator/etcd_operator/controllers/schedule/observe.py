@@ -18,11 +18,7 @@ from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDC
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test
-from etcd_operator.controllers.schedule.plan.store_check import (
-    due_announcement,
-    is_store_check_needed,
-    store_check_task,
-)
+from etcd_operator.controllers.schedule.plan.store_check import is_store_check_needed, store_check_task
 from etcd_operator.controllers.schedule.resources import destination_digest, recorder_name, recorder_selector
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
 from etcd_operator.core.backup.store_pod import StoreRun
@@ -76,7 +72,7 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
 async def _find_store_check(reader: Reader, observed: Observation) -> StoreRun | None:
     """Return the test of the store if it is needed or still has a pod. See `StoreRunReader` for its state."""
     schedule = observed.schedule
-    task = store_check_task(schedule, observed.cluster_spec or EtcdClusterSpec(), due_announcement(observed))
+    task = store_check_task(schedule, observed.cluster_spec or EtcdClusterSpec())
     if is_store_check_needed(observed) or await reader.get(PODS, schedule.metadata.namespace, task.name):
         return StoreRun(owner=schedule, task=task)
     return None

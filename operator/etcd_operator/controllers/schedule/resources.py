@@ -36,6 +36,8 @@ from etcd_operator.core.kube.names import (
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
 
+#: The largest deletion that a watch delivers takes up to 280 MiB. See `clients.etcd.history.MAX_RESPONSE_BYTES`.
+_RECORDER_MEMORY_LIMIT = "384Mi"
 #: By default, a pod stays on a failed node for five minutes. A kube-apiserver compacts the history after that time.
 _NODE_FAILURE_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 20}
@@ -62,18 +64,20 @@ def destination_digest(schedule: EtcdBackupSchedule) -> str:
 
 
 def recorder_deployment(
-    schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str]
+    schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str], tag_key: str
 ) -> Manifest:
     """Build the Deployment.
 
     Args:
         url: That of the cluster's client Service, which stays the same in all operations.
         history: The history entries to store. A switch to other data starts a new pod, while the members start.
+        tag_key: See `RecorderTask`.
     """
     spec, metadata, has_tls = schedule.spec, _metadata(schedule, cluster), url.startswith("https://")
     task = RecorderTask(
         namespace=schedule.metadata.namespace,
         schedule=schedule.metadata.name,
+        tag_key=tag_key,
         cluster=spec.cluster_ref.name,
         address=url.partition("://")[2],
         certificate=ETCD_CLIENT_PATH if has_tls else "",
@@ -85,6 +89,7 @@ def recorder_deployment(
     access = with_etcd_client(access, spec.cluster_ref.name, has_tls=has_tls)
     access = replace(access, env=(*access.env, {"name": TASK_VARIABLE, "value": json.dumps(asdict(task))}))
     container = store_container(access, image, "recorder", "record")
+    container["resources"]["limits"]["memory"] = _RECORDER_MEMORY_LIMIT
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     container["startupProbe"] = startup_probe(PROGRESS_PORT)
     container["livenessProbe"] = liveness_probe(PROGRESS_PORT)

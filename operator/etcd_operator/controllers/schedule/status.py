@@ -9,17 +9,16 @@ from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, find_pause
+from etcd_operator.controllers.schedule.plan.recorder import describe_last_window
 from etcd_operator.controllers.schedule.plan.replay_check import last_test_result
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import restore_windows, unchecked_bases
+from etcd_operator.controllers.schedule.state.recording import restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.succession import describe_backups
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.timetable import Timetable
 
@@ -47,11 +46,8 @@ def build_status(
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
     degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
-    windows = restore_windows(observed)
-    starts = [timestamp(window.start) for window in windows if window.end is None]
-    restorable = f"Every moment since {starts[0]} can be restored." if starts else ""
     locks = _describe_locks(locked_backups(observed, timetable))
-    summary = sentences(up_to_date.message, restorable, locks, _describe_kept(observed))
+    summary = sentences(up_to_date.message, describe_last_window(observed), locks)
     ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
     phase = "Active"
     if pending:
@@ -72,7 +68,7 @@ def build_status(
         next_schedule_time=next_run_time(observed, timetable),
         last_backup=_backup_summary(observed.good_backups[-1]) if observed.good_backups else None,
         held_backups=_held_summaries(observed, pause) or None,
-        restore_windows=windows or None,
+        restore_windows=restore_windows(observed) or None,
         last_replay_test=last_test_result(observed),
         internal=store_check_record(observed),
         size_trend=size_trend(observed.good_backups),
@@ -175,19 +171,6 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
     return (
         f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}B). "
         f"The next lock ends at {min(times):%Y-%m-%d %H:%M} UTC."
-    )
-
-
-def _describe_kept(observed: Observation) -> str:
-    """Name the backups that stay, because they may have writes that a rollback of the volumes has lost."""
-    names = observed.succession.unmarked | {backup.name for backup in unchecked_bases(observed)}
-    names -= set({backup.cluster_id: backup.name for backup in observed.good_backups}.values())  # These always stay.
-    kept = [backup.contents for backup in observed.good_backups if backup.name in names]
-    if not kept or observed.schedule.spec.retention is None:
-        return ""
-    return (
-        f"Retention keeps {describe_backups(kept)} until you accept a later backup. An outage, an alarm or a change of "
-        "the store prevents the check that etcd has lost no writes from that time."
     )
 
 

@@ -12,13 +12,15 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.helper.protocol import data_name
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
 MANIFEST_FORMAT_VERSION: Final = 1
 #: Holds the SHA-256 of the other fields, which detects corruption in the store.
 DIGEST_FIELD: Final = "digest"
+#: In the name of an EtcdKeyRestore's safety snapshot, only an ID follows this.
+KEY_SNAPSHOT_INFIX: Final = "-old-keys-"
+KEY_SNAPSHOT_ID_CHARS: Final = 6
 
 
 class UnreadableManifestError(Exception):
@@ -43,8 +45,6 @@ class BackupManifest:
         revision, keys: Revision and key count when the snapshot was requested.
         latest_revision: Revision when the first bytes arrived. The snapshot's revision lies between the two, inclusive.
         key_ages: Measured just after the snapshot. None if they are unknown.
-        marks: None for a safety snapshot, without a quorum, and after an error of etcd.
-        lost_revision: The last entry for lost recorded writes that this backup has added to `history`, or "".
         confirmed: A quorum confirmed that no acknowledged write is missing.
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.
@@ -73,8 +73,6 @@ class BackupManifest:
     completed_at: str
     namespace: str = ""
     key_ages: KeyAges | None = None
-    marks: Marks | None = None
-    lost_revision: str = ""
     hash: KeysHash | None = None
     corrupt: bool = False
     history: tuple[str, ...] = ()
@@ -93,6 +91,11 @@ class BackupManifest:
     def cluster_key(self) -> str:
         """The EtcdCluster as "NAMESPACE/NAME"."""
         return f"{self.namespace}/{self.cluster}"
+
+    @property
+    def precedes_fork(self) -> bool:
+        """Whether it is the safety snapshot of an EtcdRestore. After an EtcdKeyRestore, the timeline continues."""
+        return self.safety_snapshot and not self.name[:-KEY_SNAPSHOT_ID_CHARS].endswith(KEY_SNAPSHOT_INFIX)
 
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. Those that may not fit are omitted."""
@@ -125,10 +128,6 @@ class BackupManifest:
                 values["key_ages"] = KeyAges(
                     keys=int(ages["keys"]), oldest_revisions=revisions, sampled=bool(ages["sampled"]), total=total
                 )
-            if marks := data.get("marks"):
-                numbers = {name: int(marks[name]) for name in ("expected", "found", "left")}
-                has_recording = None if marks["has_recording"] is None else bool(marks["has_recording"])
-                values["marks"] = Marks(**numbers, has_recording=has_recording)
             values["hash"] = KeysHash(**data["hash"]) if data.get("hash") else None
             manifest = cls(**values)
             parse_timestamp(manifest.started_at)

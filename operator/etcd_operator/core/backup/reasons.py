@@ -65,7 +65,6 @@ class RestoreReason(StrEnum):
     AVAILABILITY_UNKNOWN = "AvailabilityUnknown"
     SNAPSHOTTING = "Snapshotting"
     SNAPSHOT_FAILED = "SnapshotFailed"
-    ANNOUNCING = "Announcing"
     REQUEST_REJECTED = "RequestRejected"
     CANCELED = "Canceled"
     REFUSED = "Refused"

@@ -17,7 +17,6 @@ from etcd_operator.core.backup.reasons import BackupReason, RestoreReason
 from etcd_operator.core.backup.restore_history import Acceptance, acceptances, latest_acceptances, split_history
 from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.etcd.durations import time_for_data
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
 from etcd_operator.core.kube.names import RESTORE_HISTORY, SUPERSEDE_EARLIER_BACKUPS
@@ -61,21 +60,19 @@ def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
 
 def contents_of(backup: EtcdBackup) -> Contents:
     """Return what an EtcdBackup reports about its data."""
-    ages, marks = backup.status.internal.key_ages, backup.status.internal.marks
-    history = split_history(backup.metadata.annotations.get(RESTORE_HISTORY, ""))
+    ages = backup.status.internal.key_ages
     return Contents(
         name=backup.metadata.name,
         cluster_id=backup.status.cluster_id or "",
         keys=backup.status.keys,
         revision=backup.status.revision,
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
-        marks=Marks(**marks.model_dump(by_alias=False)) if marks else None,
         started_at=backup.status.started_at,
         completed_at=backup.status.completed_at,
         is_accepted=_is_accepted(backup),
         is_corrupt=backup.status.warning == "Corrupt",
         is_confirmed=backup.status.warning != "WithoutQuorum",
-        history=history | split_history(backup.status.internal.lost_revision or ""),
+        history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),
     )
 
 

@@ -134,10 +134,6 @@ class LostRevision:
     def entry(self) -> str:
         return f"{self.cluster_id}.{self.revision}.{int(self.time.timestamp())}{LOST_SUFFIX}"
 
-    def is_same_revision(self, other: Self) -> bool:
-        """Return whether both report the same loss. The observers can know different times for it."""
-        return (self.cluster_id, self.revision) == (other.cluster_id, other.revision)
-
 
 def split_history(text: str) -> frozenset[str]:
     """Return the valid entries of an annotation. Invalid entries are dropped, so that no other object copies them."""
@@ -183,17 +179,6 @@ def restored_revision(history: Iterable[str], cluster_id: str) -> int | None:
     """Return the highest revision of an etcd cluster from which a backup was restored, or None if none is known."""
     revisions = (revision for source_id, revision in _sources(history) if source_id == cluster_id)
     return max((int(revision) for revision in revisions if revision.isdecimal()), default=None)
-
-
-def cluster_id_before_restore(cluster_id: str, history: Collection[str]) -> str:
-    """Return the etcd cluster ID whose data the last restore has replaced, or "" if there is none."""
-    fork_of = {fork.child: fork for fork in forks(history)}
-    former_ids = set(former_cluster_ids(history))
-    while (fork := fork_of.pop(cluster_id, None)) and fork.revision is None:  # Quorum recoveries have followed.
-        cluster_id = fork.parent
-        former_ids.discard(cluster_id)
-    start_times = {child: fork.time.timestamp() for child, fork in fork_of.items()}
-    return max(sorted(former_ids), key=lambda former_id: start_times.get(former_id, 0), default="")
 
 
 def forks(history: Iterable[str]) -> list[Fork]:

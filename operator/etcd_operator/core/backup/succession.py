@@ -21,7 +21,6 @@ from etcd_operator.core.backup.restore_history import (
     restored_revision,
     source_cluster_ids,
 )
-from etcd_operator.core.etcd.marks import Marks, is_key_mark
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
@@ -44,7 +43,6 @@ class Contents:
     keys: int | None = None
     revision: int | None = None
     key_ages: KeyAges | None = None
-    marks: Marks | None = None
     started_at: datetime | None = None
     completed_at: datetime | None = None
     #: The user confirmed that this backup supersedes the earlier ones.
@@ -81,24 +79,6 @@ class Contents:
             return False
         is_comparable = self.completed_at < later.started_at and later.is_confirmed and not self.is_corrupt
         return is_comparable and self.cluster_id == later.cluster_id and self.revision > later.revision
-
-    def lacks_mark_of(self, earlier: "Contents") -> bool:
-        """Return whether etcd had lost the mark of an earlier backup of the same schedule. See `core.etcd.marks`."""
-        if not (self.marks and earlier.marks and self.cluster_id == earlier.cluster_id):
-            return False
-        if 0 < self.marks.left <= earlier.marks.found:
-            return False  # Clocks that differ have reversed the order of the two.
-        if is_key_mark(earlier.marks.newest) and not is_key_mark(self.marks.found) and self._has_lost_all_keys(earlier):
-            return False  # A client has deleted the mark with all other keys. The earlier backup is held for that.
-        # Backups that overlap can leave their marks in either order.
-        has_followed = bool(earlier.completed_at and self.started_at and earlier.completed_at < self.started_at)
-        was_left_before = has_followed or earlier.marks.newest <= self.marks.expected
-        return was_left_before and self.marks.found < earlier.marks.newest
-
-    def _has_lost_all_keys(self, earlier: "Contents") -> bool:
-        """Return whether the earlier backup has keys without a lease, and none of them is left."""
-        remaining = self.key_ages.max_keys_from(_revision(earlier)) if self.key_ages else None
-        return remaining == 0 and self.has_replaced_keys(earlier)
 
     def precedes(self, lost: LostRevision) -> bool:
         """Return whether this backup was taken from that etcd cluster before it lost the revision."""
@@ -158,8 +138,6 @@ class Succession:
     deficient: frozenset[str] = frozenset()
     #: Names of backups that later comparisons depend on. They must not expire.
     references: frozenset[str] = frozenset()
-    #: Names of the references that no comparison can cover, because they have left no mark in etcd.
-    unmarked: frozenset[str] = frozenset()
 
 
 def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
@@ -195,10 +173,6 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
-    last_with_marks = next((backup for backup in reversed(series) if backup.marks), latest)
-    if last_with_marks is not latest:  # The next backup that can read a mark is compared with it.
-        references.add(last_with_marks.name)
-    unmarked = _find_unmarked(series)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
     rolled_back, with_lost_keys = find_rolled_back(series), _find_with_lost_keys(series, related_ids)
@@ -213,8 +187,7 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
         held=tuple(backup for backup in series if backup in best),
         only_rolled_back=frozenset(rolled_back - with_lost_keys),
         deficient=deficient | unchecked,
-        references=frozenset(references | unmarked),
-        unmarked=frozenset(unmarked),
+        references=frozenset(references),
     )
 
 
@@ -238,27 +211,6 @@ def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
         elif earlier:
             names.add(earlier[-1].name)
     return names
-
-
-def find_lost_marks(backups: Sequence[Contents], known: Sequence[LostRevision]) -> list[LostRevision]:
-    """Return the revisions of the backups whose mark a later one did not find, unless a `known` loss explains that.
-
-    The backups are those of one schedule, oldest first.
-    """
-    losses: list[LostRevision] = []
-    pending: list[Contents] = []
-    for later in backups:
-        if later.marks is None:
-            continue
-        lost = [earlier for earlier in pending if later.lacks_mark_of(earlier)]
-        losses += (
-            LostRevision(cluster_id=earlier.cluster_id, revision=_revision(earlier), time=earlier.started_at)
-            for earlier in lost
-            if earlier.started_at and not _has_loss_between(earlier, later, known)
-        )
-        pending = [item for item in pending if item not in lost and _newest_mark(item) > later.marks.found]
-        pending.append(later)
-    return losses
 
 
 def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
@@ -330,30 +282,13 @@ def _split_at_losses(series: Sequence[Contents]) -> list[list[Contents]]:
     losses = lost_revisions({entry for backup in series for entry in backup.history})
     parts = [[series[0]]]
     for backup, following in pairwise(series):
-        is_rolled_back = _has_loss_between(backup, following, losses) or backup.is_ahead_of(following)
+        has_loss_between = any(backup.precedes(lost) and not following.precedes(lost) for lost in losses)
+        is_rolled_back = has_loss_between or backup.is_ahead_of(following)
         has_lost_keys = following.has_fewer_keys(backup, COLLAPSE_FRACTION) or following.has_replaced_keys(backup)
         if is_rolled_back or has_lost_keys:
             parts.append([])
         parts[-1].append(following)
     return parts
-
-
-def _has_loss_between(earlier: Contents, later: Contents, losses: Iterable[LostRevision]) -> bool:
-    return any(earlier.precedes(lost) and not later.precedes(lost) for lost in losses)
-
-
-def _find_unmarked(series: Sequence[Contents]) -> set[str]:
-    """Return the names of the backups that could leave no mark, as during an alarm or without a quorum.
-
-    No later backup can show that etcd still has their writes. Of several with the same revision, the last one counts.
-    """
-    return {
-        backup.name
-        for backup, following in pairwise(series)
-        if not (backup.marks and backup.marks.left)
-        and backup.cluster_id == following.cluster_id
-        and backup.revision != following.revision
-    }
 
 
 def _was_restored(lost: LostRevision, later: Sequence[Contents], history: frozenset[str]) -> bool:
@@ -407,10 +342,6 @@ def _best_by_cluster_id(held: Sequence[Contents], deficient: frozenset[str]) -> 
 
 def _revision(backup: Contents) -> int:
     return backup.revision or 0
-
-
-def _newest_mark(backup: Contents) -> int:
-    return backup.marks.newest if backup.marks else 0
 
 
 def _key_count(backup: Contents) -> int:

@@ -7,7 +7,6 @@ from datetime import datetime
 from functools import cached_property
 from typing import Self
 
-from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
@@ -50,19 +49,17 @@ class Catalog:
     Attributes:
         backups: Sorted oldest first.
         recordings: What the segments in each schedule's folder cover, by the name of the schedule.
-        announcements: Those of all EtcdClusters, oldest first.
         has_unreadable_files: Further files may be the remains of a backup.
     """
 
     backups: tuple[StoredBackup, ...] = ()
     recordings: Mapping[str, Recording] = field(default_factory=dict)
-    announcements: tuple[Announcement, ...] = ()
     has_unreadable_files: bool = False
 
     @property
     def is_empty(self) -> bool:
-        """Whether the store has no backup, segment or announcement, not even a damaged one."""
-        return not (self.backups or self.recordings or self.announcements or self.has_unreadable_files)
+        """Whether the store has no backup or segment, not even a damaged one."""
+        return not (self.backups or self.recordings or self.has_unreadable_files)
 
     @property
     def manifests(self) -> list[BackupManifest]:

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
-from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.continuous.segments import Recording
 
@@ -18,7 +17,6 @@ _SUMMARY_LINE = re.compile(r"^summary (\{.*)$", re.MULTILINE)
 class _Summary:
     backups: int
     recordings: dict[str, Recording]
-    announcements: tuple[Announcement, ...]
     has_unreadable_files: bool
     damaged_segments: list[str]
 
@@ -33,7 +31,6 @@ def format_summary(catalog: Catalog, damaged_segments: Sequence[str]) -> str:
     summary = _Summary(
         backups=len(catalog.backups),
         recordings=dict(catalog.recordings),
-        announcements=catalog.announcements,
         has_unreadable_files=catalog.has_unreadable_files,
         damaged_segments=list(damaged_segments),
     )
@@ -50,10 +47,5 @@ def parse_log(log: str) -> tuple[Catalog, list[str]]:
         raise ValueError(
             f"The pod's log has only {len(backups)} of {summary.backups} backups. The kubelet has rotated it."
         )
-    catalog = Catalog(
-        backups=backups,
-        recordings=summary.recordings,
-        announcements=summary.announcements,
-        has_unreadable_files=summary.has_unreadable_files,
-    )
+    catalog = Catalog(backups=backups, recordings=summary.recordings, has_unreadable_files=summary.has_unreadable_files)
     return catalog, summary.damaged_segments

@@ -4,27 +4,20 @@ The *latest* point is the newest restorable revision of the only head (see `time
 data that this one lacks, `select` refuses, and names the candidates.
 """
 
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import chain
-from typing import Any, NamedTuple, Self
+from typing import Any, Self
 
-from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import (
-    ABANDONED_SUFFIX,
-    LostRevision,
-    former_cluster_ids,
-    lost_revisions,
-    site_ids,
-)
+from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import (
     HOLD_EXPLANATION,
     Contents,
     compare_backups,
-    find_lost_marks,
     find_rolled_back,
     restorable_series,
 )
@@ -46,6 +39,8 @@ MAX_CANDIDATES = 3
 MANIFEST_WAIT = timedelta(minutes=5)
 #: A target time can be more recent than the last segment. The next one is due within this period.
 NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
+#: A timeline that is still recorded this long after a safety snapshot has most likely not been replaced.
+CANCELED_RESTORE_AGE = timedelta(minutes=30)
 VOLUME_COPY_EXPLANATION = "Several Kubernetes clusters have stored backups of copies of the same volumes."
 
 
@@ -117,9 +112,6 @@ class Candidate:
     Attributes:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
         name, keys, is_safety_snapshot: Those of the base. `name` is "" if the history has no usable backup.
-        is_time_exact: False for a revision in the middle of the recording, whose time only its segment shows.
-        may_be_replaced: A restore or rollback was announced for this data, and its outcome is unknown.
-        is_announced_source: It is what such a restore or rollback was returning to.
         may_be_drill: See `Timelines.drills_behind`. For a held backup, it is from one of the rival `VolumeCopies`.
         site: How to recognize its Kubernetes cluster, or "" if that needs no mention.
     """
@@ -132,9 +124,6 @@ class Candidate:
     keys: int = 0
     needs_replay: bool = False
     is_safety_snapshot: bool = False
-    is_time_exact: bool = True
-    may_be_replaced: bool = False
-    is_announced_source: bool = False
     may_be_drill: bool = False
     site: str = ""
 
@@ -204,38 +193,19 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
     return _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
 
 
-def find_last_before_losses(catalog: Catalog) -> set[str]:
-    """Return the name of the last backup before each known rollback of the volumes."""
-    return set(_last_backup_by_loss(catalog, catalog.manifests).values()) - {""}
-
-
 def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
     """Return the last point of a timeline."""
-    return _last_candidates(catalog, timelines, head)[-1]
-
-
-def _last_candidates(catalog: Catalog, timelines: Timelines, head: Timeline) -> list[Candidate]:
     point = _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None])
     if point is None:
-        return [Candidate(cluster_id=head.cluster_id, time=head.last_time)]
-    *sources, last = _candidates_for(point, _find_replacements(catalog, timelines, head, point))
-    last = replace(last, may_be_drill=bool(timelines.drills_behind(head)))
-    return [*reversed(sources), last]  # If there is too little room, the first ones are omitted.
+        return Candidate(cluster_id=head.cluster_id, time=head.last_time)
+    return replace(Candidate.of(point), may_be_drill=bool(timelines.drills_behind(head)))
 
 
 def describe_histories(catalog: Catalog, query: Query, heads: Sequence[Timeline]) -> str:
     """Describe the last point of each timeline, and how to restore it."""
     timelines, shown = Timelines.of(catalog, query.cluster), heads[-MAX_CANDIDATES:]
-    candidates = [candidate for head in shown for candidate in _last_candidates(catalog, timelines, head)]
-    last_points = {(item.name, item.revision) for item in candidates if not item.is_announced_source}
-    candidates = [
-        item
-        for item in dict.fromkeys(candidates)
-        if not (item.is_announced_source and (item.name, item.revision) in last_points)
-    ]
-    excess = [item for item in candidates if item.is_announced_source][: max(len(candidates) - MAX_CANDIDATES, 0)]
-    offered = (item for item in candidates if item not in excess)
-    return describe_candidates(offered, query, omitted=len(heads) - len(shown) + len(excess))
+    candidates = dict.fromkeys(last_candidate(catalog, timelines, head) for head in shown)
+    return describe_candidates(candidates, query, omitted=len(heads) - len(shown))
 
 
 def describe_candidates(candidates: Iterable[Candidate], query: Query, *, omitted: int = 0) -> str:
@@ -255,8 +225,7 @@ def _describe_point(point: Point, query: Query) -> str:
 
 def _describe_candidate(candidate: Candidate, query: Query) -> str:
     origin = "" if candidate.cluster in ("", query.cluster.key) else f" of {candidate.cluster}"
-    until = "until" if candidate.is_time_exact else "until at least"
-    facts = f"Cluster ID {candidate.cluster_id}{origin}, {until} {timestamp(candidate.time)}"
+    facts = f"Cluster ID {candidate.cluster_id}{origin}, until {timestamp(candidate.time)}"
     if not candidate.name:
         return f"{facts}: no usable backup."
     if candidate.is_safety_snapshot:
@@ -266,10 +235,6 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
         facts += ", copied from one Kubernetes cluster to another (a drill or a failover)"
     if candidate.site:
         facts += f", {candidate.site}"
-    if candidate.may_be_replaced:
-        facts += ", which a restore may have replaced"
-    if candidate.is_announced_source:
-        facts += ", which was being restored"
     if query.command:
         return f"{facts}: `{query.command} --from {candidate.name} --at {candidate.revision}`."
     return f"{facts}: from.name {candidate.name} and from.revision {candidate.revision}."
@@ -329,8 +294,21 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
             describe_histories(catalog, query, originals),
         )
     if target.time:
-        return Point(base=base, revision=None, time=target.time)
+        return Point(
+            base=base, revision=None, time=target.time, note=_describe_interruption(catalog, base, target.time)
+        )
     return _point_at(catalog, base, target.revision or 0)
+
+
+def _describe_interruption(catalog: Catalog, base: BackupManifest, time: datetime) -> str:
+    """Say how much a restore to this time can lack if the recorder was interrupted. Otherwise, return ""."""
+    time_ms = to_milliseconds(time)
+    spans = catalog.recording.of_timeline(timeline_of_backup(base))
+    recorded_until_ms = max(span.until_ms for span in spans if span.since_ms <= time_ms)
+    if time_ms <= recorded_until_ms:
+        return ""
+    seconds = math.ceil((time_ms - recorded_until_ms) / 1000)
+    return f"The recorder was interrupted at that time. Up to {seconds} s of earlier writes may be missing."
 
 
 def _refuse_target_of_copy(query: Query, copies: VolumeCopies, suitable: Sequence[BackupManifest]) -> Failed:
@@ -433,10 +411,9 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
     point = _last_point(catalog, ancestry)
     if point is None:
         return _refuse_without_point(catalog, query, timelines)
-    replacements = _find_replacements(catalog, timelines, heads[0], point)
     if gap := _find_gap(catalog, ancestry, point, now):
         choices = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))
-        choices += _candidates_for(point, replacements)
+        choices.append(Candidate.of(point))
         advice = "Choose one." if len(choices) > 1 else "This is the nearest restorable point."
         message = sentences(gap.message, advice, _describe_within_limit(choices, query))
         return replace(gap, message=message)
@@ -446,15 +423,32 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             "The latest history has never had a key, but an earlier one has. Choose one.",
             describe_histories(catalog, query, [hidden, heads[0]]),
         )
-    if replacements:
-        return _refuse_replaced(catalog, query, heads[0], point, replacements)
     if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
             _describe_within_limit([*held, Candidate.of(point)], query),
         )
+    if snapshot := _find_snapshot_without_outcome(catalog, heads[0], query.cluster):
+        return _refuse(
+            ErrorCode.BACKUP_AMBIGUOUS,
+            f"The last backup is the safety snapshot {snapshot.name}, so a restore may have replaced this data.",
+            "To repeat that restore, choose its source from `kubectl etcd backups`. This is the data from before it.",
+            _describe_point(point, query),
+        )
     return replace(point, note=_describe_surprise(point, heads[0]))
+
+
+def _find_snapshot_without_outcome(catalog: Catalog, head: Timeline, cluster: KnownCluster) -> BackupManifest | None:
+    """Return the head's last backup if an EtcdRestore took it, and nothing shows that the timeline went on.
+
+    After a restore has completed or failed, a schedule stores the outcome with an extra backup.
+    """
+    backups = catalog.of_timeline(head.name).manifests
+    if head.cluster_id == cluster.cluster_id or not backups or not backups[-1].precedes_fork:
+        return None
+    was_canceled = head.last_time - parse_timestamp(backups[-1].completed_at) > CANCELED_RESTORE_AGE
+    return None if was_canceled else backups[-1]
 
 
 def _find_rivals(
@@ -490,9 +484,6 @@ def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) 
     others = [timeline for timeline in timelines.all if timeline.is_stored or timeline.has_safety_snapshot]
     cause = "The store has no usable backup of the cluster's latest data."
     histories = describe_histories(catalog, query, others)
-    if unsettled := _find_unsettled(catalog, timelines, others[-1] if others else None):
-        advice = "Use its source, which lacks any later writes. To start empty, use another prefix or path."
-        return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, _describe_unsettled(unsettled[-1]), advice, histories)
     return _refuse(ErrorCode.BACKUP_NOT_FOUND, cause, histories or _describe_unusable(catalog))
 
 
@@ -525,113 +516,11 @@ def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
     )
 
 
-class _Replacement(NamedTuple):
-    """A restore or rollback whose outcome is unknown. `source` is None unless the store has the data that it wanted."""
-
-    announcement: Announcement
-    source: Point | None
-
-
-def _find_replacements(catalog: Catalog, timelines: Timelines, head: Timeline, point: Point) -> list[_Replacement]:
-    """Return what may have replaced the head's last point with other data. The latest is first."""
-    if head.cluster_id == timelines.known.cluster_id:
-        return []
-    replacements = []
-    for announcement in reversed(_find_unsettled(catalog, timelines, head)):
-        source = _find_announced_source(catalog, timelines, announcement)
-        if source is None or (source.cluster_id, source.revision) != (point.cluster_id, point.revision):
-            replacements.append(_Replacement(announcement, source))
-    return replacements
-
-
-def _candidates_for(point: Point, replacements: Sequence[_Replacement]) -> list[Candidate]:
-    """Return the point, after the data that may have replaced it."""
-    sources: dict[tuple[str, int | None], Candidate] = {}
-    for announcement, source in replacements:
-        if source:
-            is_time_exact = announcement.is_rollback or not source.needs_replay
-            candidate = replace(Candidate.of(source), is_time_exact=is_time_exact, is_announced_source=True)
-            sources.setdefault((source.cluster_id, source.revision), candidate)
-    return [*sources.values(), replace(Candidate.of(point), may_be_replaced=bool(replacements))]
-
-
-def _refuse_replaced(
-    catalog: Catalog, query: Query, head: Timeline, point: Point, replacements: Sequence[_Replacement]
-) -> Failed:
-    """Refuse a point that a restore or rollback may have replaced. The user would undo that unawares."""
-    announcement, source = replacements[0]
-    candidates = _candidates_for(point, replacements)
-    cause, advice = _describe_unsettled(announcement), "Choose one."
-    if announcement.cluster_id not in (head.cluster_id, UNKNOWN_CLUSTER_ID):
-        cause += f" It ran on cluster ID {announcement.cluster_id}."
-    if source is None:
-        advice = "Its source is not available here. Restore that, or choose below."
-        candidates = [*reversed(find_held_backups(catalog, query.cluster)), *candidates]
-    if all(item.announcement.cluster_id != head.cluster_id for item in replacements):
-        advice += " If only a drill was restored, choose the last candidate."
-    return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, advice, _describe_within_limit(candidates, query))
-
-
 def _describe_within_limit(candidates: Sequence[Candidate], query: Query) -> str:
     """Describe as many of the first candidates as fit before the last one, and count the rest."""
     *others, last = candidates
     shown = others[: MAX_CANDIDATES - 1]
     return describe_candidates([*shown, last], query, omitted=len(others) - len(shown))
-
-
-def _find_unsettled(catalog: Catalog, timelines: Timelines, last: Timeline | None) -> list[Announcement]:
-    """Return the announcements whose switch may have followed all that the timeline has stored."""
-    clusters = {cluster_digest(timelines.known.key), cluster_digest(last.cluster if last else "")}
-
-    def is_settled(announcement: Announcement) -> bool:
-        if announcement.cluster_id == timelines.known.cluster_id or (last and has_outlived(last, announcement)):
-            return True
-        histories = (item.history for item in catalog.manifests if item.cluster_id == announcement.cluster_id)
-        return any(announcement.request + ABANDONED_SUFFIX in history for history in histories)
-
-    def has_outlived(timeline: Timeline, announcement: Announcement) -> bool:
-        if timeline.cluster_id == announcement.cluster_id:
-            return not announcement.may_switch_after(timeline.last_time)
-        # That is the outcome or something later. Or it is the original, and only a drill was restored.
-        is_later = timelines.has_existed_since(timeline, announcement.requested_at)
-        return is_later or _concerns_another_head(timelines, announcement)
-
-    return [item for item in catalog.announcements if item.cluster in clusters and not is_settled(item)]
-
-
-def _concerns_another_head(timelines: Timelines, announcement: Announcement) -> bool:
-    """Whether the announced data is a head itself, or is known to have given way to one.
-
-    This only decides which of several heads is shown as possibly replaced.
-    """
-    heads, announced = timelines.heads(), timelines.find(announcement.cluster_id)
-    if announced in heads:
-        return True
-    if announcement.cluster_id == UNKNOWN_CLUSTER_ID:  # A bootstrap is announced with the time of its fork.
-        return any(fork.time == announcement.requested_at for head in heads for fork in timelines.drills_behind(head))
-    was_replaced = any(announcement.cluster_id in former_cluster_ids(item) for item in timelines.histories.values())
-    has_ended = was_replaced or (announced is not None and timelines.has_ended(announced))
-    return has_ended and any(timelines.has_existed_since(head, announcement.requested_at) for head in heads)
-
-
-def _find_announced_source(catalog: Catalog, timelines: Timelines, announcement: Announcement) -> Point | None:
-    if announcement.is_rollback:
-        timeline = timelines.find(announcement.source)
-        return _last_point(catalog, timelines.ancestry(timeline)) if timeline else None
-    named = Query(name=announcement.source, target=Target(revision=announcement.revision or None))
-    source = _select_named(catalog, named)
-    return source if isinstance(source, Point) else None
-
-
-def _describe_unsettled(announcement: Announcement) -> str:
-    if announcement.cluster_id == UNKNOWN_CLUSTER_ID:
-        time = timestamp(announcement.requested_at)
-        return f"A cluster with this name was created from spec.bootstrap.from at {time}, and has no backup here."
-    request = f"{announcement.request}, requested at {timestamp(announcement.requested_at)}"
-    return (
-        f"A {announcement.operation} began to replace the latest data ({request}), and the store does not show "
-        "whether it completed."
-    )
 
 
 def _describe_surprise(point: Point, head: Timeline) -> str:
@@ -660,26 +549,13 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
         elif find_rolled_back(_series_of(catalog, bases)):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
-        revision = ancestor.limit(_last_revision(catalog, bases))
-        if not Base.of(bases[-1]).is_comparable_with(catalog.recording):
-            point = _last_point_without_base(catalog, ancestor)
-            if point and (point.revision or 0) > revision:
-                return point
+        revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
             regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
             return _point_at(catalog, (regular or bases)[-1], revision)
         suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
         return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
     return None
-
-
-def _last_revision(catalog: Catalog, bases: Sequence[BackupManifest]) -> int:
-    """Return how far the last base reaches. If no replay can start from it, that of an earlier one may pass it."""
-    last = bases[-1]
-    if Base.of(last).is_comparable_with(catalog.recording):
-        return catalog.reach(last)
-    replayed = (reach for base in bases if (reach := catalog.reach(base)) > base.revision)
-    return max((last.revision, *replayed))
 
 
 def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | None:
@@ -711,10 +587,8 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
         if ancestor.limit(recorded) > reached and not is_unwritten:
             if not has_point:
                 return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
-            cause = "segments before it are missing or invalid"
-            if not Base.of(point.base).is_comparable_with(recording):
-                cause = f"backup {point.base.name} cannot be compared with the writes that were recorded after it"
-            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore the latest revision, because {cause}.")
+            cause = "Cannot restore the latest revision, because segments before it are missing or invalid."
+            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause)
         if has_point:
             break
     return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)
@@ -794,23 +668,13 @@ def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest, losses
 
 
 def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:
-    """Return the losses that these backups or a recorder have found, each with the last backup before it, or ""."""
+    """Return the losses that these backups or a recorder have stored, each with the last backup before it, or ""."""
     stored = lost_revisions({entry for backup in backups for entry in backup.history})
     losses = {*stored, *catalog.recorded_losses}
-    losses.update(_find_lost_marks(backups, tuple(losses)))
     if not losses:
         return {}
     newest_first = [_contents(base) for base in reversed(_restorable(catalog.bases)) if not base.safety_snapshot]
     return {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
-
-
-def _find_lost_marks(backups: Sequence[BackupManifest], known: Sequence[LostRevision]) -> list[LostRevision]:
-    """Return the losses that no backup has stored yet, or that the schedule missed because it lacked an EtcdBackup."""
-    by_schedule: dict[tuple[str, str], list[Contents]] = {}
-    for backup in backups:
-        key = timeline_of_backup(backup), parse_schedule_name(backup.name)
-        by_schedule.setdefault(key, []).append(_contents(backup))
-    return [lost for series in by_schedule.values() for lost in find_lost_marks(series, known)]
 
 
 def _since_acceptance(
@@ -853,7 +717,6 @@ def _contents(manifest: BackupManifest) -> Contents:
         keys=manifest.keys,
         revision=manifest.revision,
         key_ages=manifest.key_ages,
-        marks=manifest.marks,
         started_at=parse_timestamp(manifest.started_at),
         completed_at=parse_timestamp(manifest.completed_at),
         is_corrupt=manifest.corrupt,

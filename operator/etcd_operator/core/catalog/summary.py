@@ -50,4 +50,4 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
 def _row(candidate: Candidate, last_time: datetime, *, is_stored: bool = True) -> list[Any]:
     times = int(last_time.timestamp()), int(candidate.time.timestamp())
     point = candidate.name, candidate.revision, candidate.keys, candidate.needs_replay
-    return [candidate.cluster_id, *times, *point, is_stored, candidate.may_be_replaced, candidate.may_be_drill]
+    return [candidate.cluster_id, *times, *point, is_stored, candidate.may_be_drill]

@@ -18,7 +18,7 @@ _ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
 _Name = Annotated[str, Field(pattern="^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Seconds = Annotated[int, Field(ge=0, lt=10**11)]
 _Number = Annotated[int, Field(ge=0, lt=2**63)]
-_Row = tuple[_ClusterId, _Seconds, _Seconds, _Name, _Number, _Number, bool, bool, bool, bool]
+_Row = tuple[_ClusterId, _Seconds, _Seconds, _Name, _Number, _Number, bool, bool, bool]
 
 
 class _Summary(BaseModel):
@@ -45,7 +45,7 @@ def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
 
 def _parse_row(row: _Row) -> StoredPoint:
     cluster_id, last_seconds, seconds, name, revision, keys, *flags = row
-    needs_replay, is_stored, may_be_replaced, may_be_drill = flags
+    needs_replay, is_stored, may_be_drill = flags
     return StoredPoint(
         cluster_id=cluster_id,
         last_time=datetime.fromtimestamp(last_seconds, UTC),
@@ -55,7 +55,6 @@ def _parse_row(row: _Row) -> StoredPoint:
         keys=keys,
         needs_replay=needs_replay or None,
         inherited=not is_stored or None,
-        may_be_replaced=may_be_replaced or None,
         may_be_drill=may_be_drill or None,
     )
 
@@ -68,7 +67,6 @@ def candidate_of(point: StoredPoint) -> Candidate:
         revision=point.revision,
         keys=point.keys,
         needs_replay=bool(point.needs_replay),
-        may_be_replaced=bool(point.may_be_replaced),
         may_be_drill=bool(point.may_be_drill),
     )
 

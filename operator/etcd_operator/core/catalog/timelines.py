@@ -176,11 +176,6 @@ class Timelines:
             return None
         return next((item for item in reversed(self.all) if item.has_data and item.may_belong_to(head.cluster)), None)
 
-    def has_existed_since(self, timeline: Timeline, time: datetime) -> bool:
-        """Whether it has started or stored anything at that time or later. Only its start has the operator's time."""
-        fork = self._fork_of(timeline)
-        return time <= timeline.last_time or (fork is not None and time <= fork.time)
-
     def accepted_at(self, timeline: Timeline) -> datetime | None:
         """Return the last time at which the user accepted the data of the timeline or of an ancestor."""
         cluster_ids = {ancestor.timeline.cluster_id for ancestor in self.ancestry(timeline)}

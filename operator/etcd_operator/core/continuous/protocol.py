@@ -16,6 +16,7 @@ class RecorderTask:
     """What to record.
 
     Attributes:
+        tag_key: The key for the tags in the segments' names. It must stay with the volumes, and not be in the store.
         cluster: The name of the EtcdCluster.
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
@@ -25,6 +26,7 @@ class RecorderTask:
 
     namespace: str
     schedule: str
+    tag_key: str = ""
     cluster: str = ""
     address: str
     certificate: str = ""

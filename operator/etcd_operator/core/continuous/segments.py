@@ -6,15 +6,16 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, Self
 
-from etcd_operator.core.backup.restore_history import LostRevision
-
 CHECKSUM_CHARS: Final = 32
+TAG_CHARS: Final = 12
+#: If no revision is missing, a window continues across an interruption of this length, such as a member's restart.
+MAX_INTERRUPTION_MS: Final = 30_000
 _FOLDER_SUFFIX: Final = ".segments"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _REVISIONS: Final = r"([a-z0-9-]{1,63}\.[0-9a-f]{1,16})\.(\d{19})-(\d{19})"
 _SEGMENT_NAME: Final = re.compile(
     rf"{_REVISIONS}\.(\d{{1,13}})-(\d{{1,13}})\.([0-9a-f]{{{CHECKSUM_CHARS}}})"
-    r"(?:-(\d{1,11}))?\.zst(\.age)?",
+    rf"(?:-([0-9a-f]{{{TAG_CHARS}}}))?\.zst(\.age)?",
     re.ASCII,
 )
 _INVALID_NAME: Final = re.compile(rf"{_REVISIONS}\.(\d{{1,13}})\.invalid", re.ASCII)
@@ -62,7 +63,7 @@ class Span:
             `first_revision`. It shows that etcd was idle.
         since_ms, until_ms: Unix times in milliseconds. Both are 0 if the recorder caught up on the revisions later, so
             that their times are unknown.
-        mark: The mark that the recorder left in etcd after the last revision, or 0. See `core.etcd.marks`.
+        tag: Lets a new recorder check that etcd still has the same last revision, or "". See `agent.continuous.cutter`.
     """
 
     timeline: str
@@ -70,7 +71,7 @@ class Span:
     last_revision: int
     since_ms: int = 0
     until_ms: int = 0
-    mark: int = field(default=0, compare=False)
+    tag: str = field(default="", compare=False)
 
     @property
     def is_timed(self) -> bool:
@@ -100,15 +101,15 @@ class Segment:
     @property
     def name(self) -> str:
         suffix = ".age" if self.is_encrypted else ""
-        trailer = f"{self.checksum}-{self.span.mark}" if self.span.mark else self.checksum
-        return f"{_revision_range(self.span)}.{self.span.since_ms}-{self.span.until_ms}.{trailer}.zst{suffix}"
+        hashes = f"{self.checksum}-{self.span.tag}" if self.span.tag else self.checksum
+        return f"{_revision_range(self.span)}.{self.span.since_ms}-{self.span.until_ms}.{hashes}.zst{suffix}"
 
     @classmethod
     def parse(cls, name: str) -> Self | None:
         """Return None if the file is not a segment."""
         if (match := _SEGMENT_NAME.fullmatch(name)) is None:
             return None
-        span = replace(_matched_span(match), until_ms=int(match[5]), mark=int(match[7] or 0))
+        span = replace(_matched_span(match), until_ms=int(match[5]), tag=match[7] or "")
         is_valid = span.is_plausible and span.since_ms <= span.until_ms
         return cls(span=span, checksum=match[6], is_encrypted=bool(match[8])) if is_valid else None
 
@@ -191,15 +192,9 @@ class Recording:
         """Return the highest recorded revision, whether or not it can be replayed, or 0 if there is none."""
         return max((span.last_revision for span in self.of_timeline(timeline)), default=0)
 
-    def end_of(self, timeline: str, default_time: datetime) -> LostRevision:
-        """Describe the loss of `last_revision`. Without a time in any span, it is dated `default_time`."""
-        until_ms = max((span.until_ms for span in self.of_timeline(timeline)), default=0)
-        time = from_milliseconds(until_ms) if until_ms else default_time
-        return LostRevision(cluster_id=cluster_id_of(timeline), revision=self.last_revision(timeline), time=time)
-
-    def last_mark(self, timeline: str) -> int:
-        """Return the mark of `last_revision`, or 0 if it has none."""
-        return _last_mark(self.of_timeline(timeline))
+    def last_tag(self, timeline: str) -> str:
+        """Return the tag of `last_revision`, or "" if it has none."""
+        return _last_tag(self.of_timeline(timeline))
 
     def reach(self, timeline: str, revision: int) -> int:
         """Return the highest revision to which a replay can advance from `revision`."""
@@ -228,15 +223,15 @@ def _join(spans: Iterable[Span]) -> list[Span]:
                 last_revision=max(joined[-1].last_revision, span.last_revision),
                 since_ms=min(joined[-1].since_ms, span.since_ms),
                 until_ms=max(joined[-1].until_ms, span.until_ms),
-                mark=_last_mark((joined[-1], span)),
+                tag=_last_tag((joined[-1], span)),
             )
         else:
             joined.append(span)
     return joined
 
 
-def _last_mark(spans: Iterable[Span]) -> int:
-    return max(((span.last_revision, span.mark) for span in spans), default=(0, 0))[1]
+def _last_tag(spans: Iterable[Span]) -> str:
+    return max(((span.last_revision, span.tag) for span in spans), default=(0, ""))[1]
 
 
 def _continues(earlier: Span, later: Span) -> bool:

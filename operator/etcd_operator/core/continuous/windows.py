@@ -7,8 +7,14 @@ from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
-from etcd_operator.core.continuous.segments import Recording, Span, cluster_id_of, from_milliseconds, timeline_of
-from etcd_operator.core.etcd.marks import are_conclusive
+from etcd_operator.core.continuous.segments import (
+    MAX_INTERRUPTION_MS,
+    Recording,
+    Span,
+    cluster_id_of,
+    from_milliseconds,
+    timeline_of,
+)
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 
 _SECOND = timedelta(seconds=1)
@@ -22,7 +28,6 @@ class Base:
         revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
         started_at, completed_at: Rounded down to a whole second.
         losses: The lost revisions that are known without the recording's markers.
-        has_conclusive_marks: See `core.etcd.marks.are_conclusive`.
     """
 
     name: str
@@ -32,7 +37,6 @@ class Base:
     started_at: datetime
     completed_at: datetime
     losses: tuple[LostRevision, ...] = ()
-    has_conclusive_marks: bool = True
 
     @classmethod
     def of(cls, manifest: BackupManifest) -> Self:
@@ -44,7 +48,6 @@ class Base:
             started_at=parse_timestamp(manifest.started_at),
             completed_at=parse_timestamp(manifest.completed_at),
             losses=tuple(lost_revisions(manifest.history)),
-            has_conclusive_marks=are_conclusive(manifest.marks),
         )
 
     @property
@@ -54,22 +57,9 @@ class Base:
 
     def reach(self, recording: Recording) -> int:
         """Return the highest revision to which a replay can advance from this base."""
-        return recording.reach(self.timeline, self.revision) if self.is_continued_by(recording) else self.revision
-
-    def is_continued_by(self, recording: Recording) -> bool:
-        """Whether a replay can show that the later revisions belong to this backup's history."""
         if any(span.last_revision > self.revision for span in self.discarded_spans(recording)):
-            return False
-        return self.is_comparable_with(recording)
-
-    def is_comparable_with(self, recording: Recording) -> bool:
-        """Whether this backup has marks, or the recording began before it and leads up to it without a gap."""
-        if self.has_conclusive_marks:
-            return True
-        spans = recording.of_timeline(self.timeline)
-        earlier = (span for span in spans if span.is_timed and from_milliseconds(span.since_ms) < self.usable_from)
-        last = max((span.last_revision for span in earlier), default=None)
-        return last is not None and Recording(spans=recording.spans).reach(self.timeline, last) >= self.revision
+            return self.revision
+        return recording.reach(self.timeline, self.revision)
 
     def discarded_spans(self, recording: Recording) -> list[Span]:
         """Return the spans whose last writes a rollback of the volumes had discarded before this backup began."""
@@ -122,15 +112,30 @@ def find_windows(bases: Sequence[Base], recording: Recording) -> list[Window]:
 
 def _windows_of_base(base: Base, recording: Recording) -> Iterator[Window]:
     """Yield the periods that a replay from this base can restore."""
-    if not base.is_continued_by(recording):
-        return
     reach = base.reach(recording)
     invalid_times = [span.since_ms for span in recording.invalid_after(base.timeline, base.revision)]
-    for span in recording.of_timeline(base.timeline):
-        start = max(base.usable_from, _round_up(from_milliseconds(span.since_ms)))
-        end = from_milliseconds(min((span.until_ms, *invalid_times))).replace(microsecond=0)
-        if start <= end and span.first_revision <= reach + 1 and base.latest_revision <= span.last_revision:
+    spans = [
+        span
+        for span in recording.of_timeline(base.timeline)
+        if span.is_timed and span.first_revision <= reach + 1 and base.latest_revision <= span.last_revision
+    ]
+    for since_ms, until_ms in _join_periods(spans):
+        start = max(base.usable_from, _round_up(from_milliseconds(since_ms)))
+        end = from_milliseconds(min((until_ms, *invalid_times))).replace(microsecond=0)
+        if start <= end:
             yield Window(timeline=base.timeline, start=start, end=end)
+
+
+def _join_periods(spans: Sequence[Span]) -> list[tuple[int, int]]:
+    """Return the periods that the spans cover in Unix milliseconds, including short interruptions between them."""
+    periods: list[tuple[int, int]] = []
+    for span in sorted(spans, key=lambda span: span.since_ms):
+        if periods and span.since_ms <= periods[-1][1] + MAX_INTERRUPTION_MS:
+            since_ms, until_ms = periods[-1]
+            periods[-1] = since_ms, max(until_ms, span.until_ms)
+        else:
+            periods.append((span.since_ms, span.until_ms))
+    return periods
 
 
 def _round_up(time: datetime) -> datetime:

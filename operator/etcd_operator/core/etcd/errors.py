@@ -21,7 +21,7 @@ class ErrorKind(StrEnum):
     UNHEALTHY_CLUSTER = auto()  # a membership change needs all voters to be connected for 5 s; retry
     NOT_ENOUGH_STARTED = auto()  # the change would leave too few started voters
     NOT_FOUND = auto()  # no such member (or lease)
-    ALREADY_EXISTS = auto()  # a member with that ID or peer URL is in the list (or a lease with that ID)
+    ALREADY_EXISTS = auto()  # a member with that ID or peer URL is in the list
     LEARNER_NOT_READY = auto()  # not in sync with the leader yet
     NOT_A_LEARNER = auto()  # the member to promote is already a voter
     TOO_MANY_LEARNERS = auto()
@@ -53,7 +53,6 @@ SERVER_ERROR_PATTERNS: tuple[tuple[str, ErrorKind], ...] = (
     ("member not found", ErrorKind.NOT_FOUND),
     ("requested lease not found", ErrorKind.NOT_FOUND),
     ("member ID already exist", ErrorKind.ALREADY_EXISTS),
-    ("lease already exists", ErrorKind.ALREADY_EXISTS),
     ("Peer URLs already exists", ErrorKind.ALREADY_EXISTS),
     ("no leader", ErrorKind.NO_LEADER),
     ("etcdserver: request timed out", ErrorKind.NO_LEADER),

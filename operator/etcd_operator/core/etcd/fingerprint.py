@@ -14,10 +14,8 @@ from collections.abc import Sequence
 from typing import Final
 
 _CHECKSUM_BITS: Final = 32
-#: The checksum of a revision of which no write is left. It had no put, because a compaction keeps those.
+#: The checksum of a revision whose writes are compacted, or too large to read.
 _UNKNOWN_CHECKSUM: Final = 0
-#: This bit is set if the revision has a put.
-_PUT_BIT: Final = 1
 
 
 def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes], key_count: int) -> int:
@@ -25,14 +23,16 @@ def fingerprint_of(puts: Sequence[bytes], deleted_keys: Sequence[bytes], key_cou
     checksum = _UNKNOWN_CHECKSUM
     for content in puts or deleted_keys:
         checksum = zlib.crc32(content, checksum)
-    checksum = checksum | _PUT_BIT if puts else checksum & ~_PUT_BIT
     return key_count << _CHECKSUM_BITS | checksum
+
+
+def has_checksum(fingerprint: int) -> bool:
+    """Return whether the writes of the revision were known."""
+    return fingerprint % (1 << _CHECKSUM_BITS) != _UNKNOWN_CHECKSUM
 
 
 def can_be_same_revision(first: int, second: int) -> bool:
     """Return whether two fingerprints can stand for the same writes."""
-    first_count, first_checksum = divmod(first, 1 << _CHECKSUM_BITS)
-    second_count, second_checksum = divmod(second, 1 << _CHECKSUM_BITS)
-    if _UNKNOWN_CHECKSUM in (first_checksum, second_checksum):
-        return first_count == second_count and not (first | second) & _PUT_BIT
-    return first == second
+    if has_checksum(first) and has_checksum(second):
+        return first == second
+    return first >> _CHECKSUM_BITS == second >> _CHECKSUM_BITS

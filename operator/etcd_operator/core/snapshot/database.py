@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import BinaryIO, Final
 
-from etcd_operator.core.etcd.marks import is_mark_key
 from etcd_operator.core.etcd.model import KeyValue
 from etcd_operator.core.protobuf import DamagedError, decode_fields, decode_varint
 from etcd_operator.core.snapshot.bbolt import Database, Entry
@@ -53,7 +52,7 @@ class Contents:
     Attributes:
         stored_revision: The highest revision that has an entry, to which etcdutl adds the revision bump. In old etcd
             releases, a compaction can delete the latest entries, so `Settings.compacted_revision` can be higher.
-        keys: The number of keys other than marks, or None if there are more than `MAX_COUNTED_REVISIONS` revisions.
+        keys: The number of keys, or None if the database stores more than `MAX_COUNTED_REVISIONS` revisions.
         size_bytes: The size of the database, to which etcd's quota applies.
         in_use_bytes: The size without free pages.
         current_bytes: An estimate of `in_use_bytes` after a compaction of all history. It is `in_use_bytes` if `keys`
@@ -184,8 +183,8 @@ class _History:
         is_deletion = len(entry.key) > REVISION_BYTES
         self.last_name = entry.key
         # An earlier revision bump leaves an entry without a value.
-        if entry.value and self.count <= MAX_COUNTED_REVISIONS and not is_mark_key(key := _key_of(entry.value)):
-            key_hash = hash(key)
+        if entry.value and self.count <= MAX_COUNTED_REVISIONS:
+            key_hash = hash(_key_of(entry.value))
             hashes, sizes = self._groups[key_hash % _GROUPS]
             hashes.append(key_hash)
             sizes.append(0 if is_deletion else min(entry.size_bytes, 2**32 - 1))

@@ -13,15 +13,13 @@ import hashlib
 import struct
 import zlib
 from array import array
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from itertools import takewhile
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
-from etcd_operator.core.etcd.marks import MarkNames, is_mark_key, parse_key_mark
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.protobuf import DamagedError, decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import BUCKET_HEADER, META_PAGES, Database, Entry
@@ -31,11 +29,15 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError, damaged
 
 #: Before you raise this, compare server/storage/schema and server/storage/mvcc of the new release with this module.
 NEWEST_STORAGE_VERSION: Final = (3, 7)
+#: Recorded instead of the TTL if a lease ended before the recorder could ask for it.
+ENDED_LEASE: Final = -1
+#: Such a lease returns with this TTL, unless the base has it. In the source, its keys were about to be deleted.
+_ENDED_LEASE_TTL_SECONDS: Final = 5
 #: The main revision, "_", and the position of the write in its transaction.
 _REVISION: Final = struct.Struct(">QcQ")
 _DELETION_SUFFIX: Final = b"t"
 #: The fields of KeyValue in api/mvccpb/kv.proto, and of Lease in server/lease/leasepb/lease.proto.
-_KEY_FIELD, _VERSION_FIELD, _VALUE_FIELD, _LEASE_FIELD = 1, 4, 5, 6
+_KEY_FIELD, _VERSION_FIELD, _LEASE_FIELD = 1, 4, 6
 _LEASE_ID_FIELD, _LEASE_TTL_FIELD = 1, 2
 #: The bucket that has a Role of api/authpb/auth.proto under each role's name.
 _ROLES_BUCKET: Final = b"authRoles"
@@ -58,7 +60,7 @@ class Write(NamedTuple):
     Attributes:
         encoded: The KeyValue message as etcd stores it. That of a deletion has only the key.
         version: The key's version after the write, which is 0 for a deletion.
-        lease, lease_ttl: The ID of the key's lease and its granted seconds, or 0.
+        lease, lease_ttl: The ID of the key's lease and its recorded TTL in seconds, or 0.
     """
 
     key: bytes
@@ -88,7 +90,7 @@ class MergePlan:
         entry_sizes: The size of each write of the base and of the later revisions, in order. It is 0 if the write is
             left out.
         small_buckets: All buckets but `key`.
-        keys: The number of keys at `revision`, other than marks.
+        keys: The number of keys at `revision`.
     """
 
     revision: int
@@ -111,46 +113,6 @@ class MergePlan:
             sizes = (len(key) + len(bucket[key]) for key in sorted(bucket))
             size_bytes += measure_bucket(sizes, max_key_bytes=max(map(len, bucket), default=0))
         return META_PAGES * self.page_bytes + size_bytes + hashlib.sha256().digest_size
-
-
-class Overlap:
-    """Compares the last revisions of a base with the recorded writes of the same revisions.
-
-    Two histories can have the same write at the base's revision, such as a heartbeat. In one history, the recording has
-    each write of the base, and the base has each recorded one unless a compaction could remove it.
-    """
-
-    def __init__(self, base_writes: Iterable[tuple[int, bytes]], existing_keys: Container[bytes]) -> None:
-        """`base_writes` are pairs of a revision and `Write.encoded`, newest first. The keys are digests."""
-        self._revisions, self._checksums = array("q"), array("I")
-        for revision, encoded in base_writes:
-            self._revisions.append(revision)
-            self._checksums.append(zlib.crc32(encoded))
-        self._existing_keys = existing_keys
-        self._has_unrecorded_write = False
-        #: The keys whose last recorded write so far is not in the base.
-        self._missing_keys: set[bytes] = set()
-
-    @property
-    def differs(self) -> bool:
-        """The result, once the base's own revision has been added."""
-        return self._has_unrecorded_write or bool(self._missing_keys)
-
-    def add(self, revision: int, writes: Iterable[Write]) -> None:
-        """Add the next recorded revision."""
-        unrecorded = set()
-        while self._revisions and self._revisions[-1] == revision:
-            self._revisions.pop()
-            unrecorded.add(self._checksums.pop())
-        checksums = frozenset(unrecorded)
-        for write in writes:
-            key, checksum = _digest(write.key), zlib.crc32(write.encoded)
-            unrecorded.discard(checksum)
-            if checksum in checksums or not (write.version or key in self._existing_keys):
-                self._missing_keys.discard(key)
-            else:
-                self._missing_keys.add(key)
-        self._has_unrecorded_write |= bool(unrecorded)
 
 
 class KeysChecksum:
@@ -205,8 +167,6 @@ class MergePlanner:
         self._latest: dict[bytes, int] = {}
         #: By the digest of each key with a lease: the lease's ID, and its TTL if that was recorded.
         self._leases: dict[bytes, tuple[int, int]] = {}
-        #: The last write of each existing key that holds a mark.
-        self._marks: dict[bytes, Write] = {}
         self.revision, last_writes = read_last_revision(base)
         self.owner_roles = _read_owner_roles(base)
         self._keys_checksum: KeysChecksum | None = None
@@ -231,21 +191,6 @@ class MergePlanner:
             on_progress(database.visited_bytes, database.header.size_bytes)
             revision, write = main_revision(entry.key), _parse_entry(entry.key, database.read_value(entry))
             self._add_write(revision, _digest(write.key), write)
-
-    def read_mark(self, names: MarkNames) -> int:
-        """Return the owner's newest mark in the base, or 0. This must precede `add`. See `core.etcd.marks`."""
-        if write := self._marks.get(names.key):
-            return parse_key_mark(_decode_entry(write.encoded).get(_VALUE_FIELD, b""))
-        database, lease_ids = Database(self._base), {lease_id.to_bytes(8, "big") for lease_id in names.lease_ids}
-        entries = next((entries for name, entries in database.buckets() if name == b"lease"), ())
-        leases = (_decode_entry(database.read_value(entry)) for entry in entries if entry.key in lease_ids)
-        return max((lease.get(_LEASE_TTL_FIELD, 0) for lease in leases), default=0)
-
-    def overlap_from(self, first_revision: int) -> Overlap:
-        """Start to compare the base's revisions from this one on. The comparison must end before `add` is called."""
-        database = Database(self._base)
-        writes = ((main_revision(item.key), database.read_value(item)) for item in _key_entries(database, reverse=True))
-        return Overlap(takewhile(lambda write: write[0] >= first_revision, writes), self._latest)
 
     def track_keys_checksum(self, on_progress: OnProgress) -> None:
         """Read the base again, so that `compute_keys_checksum` works. This must precede `add`."""
@@ -297,10 +242,6 @@ class MergePlanner:
             self._leases[digest] = (write.lease & _UINT64_MASK, write.lease_ttl)
         else:
             self._leases.pop(digest, None)
-        if not write.version:
-            self._marks.pop(write.key, None)
-        elif is_mark_key(write.key):
-            self._marks[write.key] = write
 
     def finish(self) -> MergePlan:
         """Return the plan for the revision that has been reached. Raises `InvalidSnapshotError`."""
@@ -315,7 +256,7 @@ class MergePlanner:
         return MergePlan(
             revision=self.revision,
             compacted_revision=max(self._compaction, self._base_compaction),
-            keys=self.keys - len(self._marks),
+            keys=self.keys,
             page_bytes=database.header.page_bytes,
             entry_sizes=self._entry_sizes,
             small_buckets=buckets,
@@ -323,16 +264,18 @@ class MergePlanner:
 
     def _attached_leases(self, base_leases: Mapping[bytes, bytes]) -> dict[bytes, bytes]:
         """Return the bucket `lease`. It has only leases with keys, because a watch does not show when others end."""
-        ttls: dict[int, int] = {}
+        ttls_by_id: dict[int, set[int]] = {}
         for lease_id, ttl in self._leases.values():
-            ttls[lease_id] = max(ttl, ttls.get(lease_id, 0))
+            ttls_by_id.setdefault(lease_id, set()).add(ttl)
         leases = {}
-        for lease_id, ttl in ttls.items():
+        for lease_id, ttls in ttls_by_id.items():
             name = lease_id.to_bytes(8, "big")
-            if name in base_leases:
+            # Unless a key of the base still has it, the base's lease can be an earlier one with the same ID.
+            if name in base_leases and (0 in ttls or ttls == {ENDED_LEASE}):
                 leases[name] = base_leases[name]
-            elif ttl:
-                leases[name] = encode_fields({_LEASE_ID_FIELD: lease_id, _LEASE_TTL_FIELD: ttl})
+            elif ttl := max(ttls):
+                ttl_seconds = _ENDED_LEASE_TTL_SECONDS if ttl == ENDED_LEASE else ttl
+                leases[name] = encode_fields({_LEASE_ID_FIELD: lease_id, _LEASE_TTL_FIELD: ttl_seconds})
         return leases
 
 

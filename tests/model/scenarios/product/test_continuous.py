@@ -238,20 +238,37 @@ def test_missed_compaction_is_a_gap_that_an_extra_base_ends(world: Simulation) -
     assert f"{first['end']} and {second['start']}" in world.status(*RESTORE)["message"]
 
 
-def test_alarm_is_reported_and_the_recorder_catches_up(world: Simulation) -> None:
+def test_recording_continues_during_an_alarm(world: Simulation) -> None:
     record(world)
     world.user.edit("EtcdCluster", "a", paused=True)  # The operator would disarm the alarm at once.
     world.run(2)
     world.faults.raise_nospace_alarm("a")
     world.run(10, seconds=20)
-    assert reason(world, *SCHEDULE) == "NotRecording"
-    assert "Recording resumes when the alarm has ended" in world.status(*SCHEDULE)["message"]
+    assert "Every moment since" in world.status(*SCHEDULE)["message"]
+    target, expected = {"time": timestamp(world.now)}, keys(world)
+    world.applications.clear()
     world.user.edit("EtcdCluster", "a", paused=False)
     world.run(30, seconds=10)
-    wait_until_recording(world)
-    target, expected = pass_a_moment(world)
     assert restore(world, target) == "Completed"
     assert keys(world) == expected
+
+
+@pytest.mark.parametrize("fault", ["store", "recorder"])
+def test_status_says_until_when_it_has_recorded_soon_after_the_recording_stops(world: Simulation, fault: str) -> None:
+    record(world)
+    world.run(10, seconds=2)
+    stopped_at = world.now
+    if fault == "store":
+        world.bucket.set_state("unreachable")
+    else:
+        world.recorders.hang = True
+    world.user.fill("a", 1)
+    world.run(9, seconds=2)
+    status = world.status(*SCHEDULE)
+    end = status["restoreWindows"][-1]["end"]
+    assert f"until {end} can be restored" in status["message"]
+    assert datetime.fromisoformat(end) <= stopped_at
+    assert not world.is_ready(*SCHEDULE)
 
 
 def test_store_outage_is_reported_and_leaves_no_gap(world: Simulation) -> None:
@@ -293,7 +310,7 @@ def test_hibernation_stops_the_recorder_and_is_no_problem(world: Simulation) -> 
     wait_until_recording(world)
     world.applications.add("a")
     world.recorders.hang = True
-    world.run(3, seconds=10)
+    world.run(3, seconds=20)
     world.recorders.hang = False
     wait_until_recording(world)
     assert [window.get("afterHibernation") for window in windows(world)] == [None, True, None]

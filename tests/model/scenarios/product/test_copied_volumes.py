@@ -7,9 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.store.errors import StoreError
-from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.segments import Recording, Span
-from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from model.scenarios.builders_schedule import (
     CLUSTER,
     FROM_SCHEDULE,
@@ -25,7 +23,6 @@ from model.scenarios.builders_schedule import (
     run_schedule,
     start,
 )
-from model.simulator.product.marks import MarkReader
 from model.simulator.product.simulation import Simulation
 
 # --- A copy in another Kubernetes cluster
@@ -442,193 +439,15 @@ def test_quorum_recovery_from_a_rolled_back_volume_keeps_the_backup_with_the_los
     assert last_backup(world).cluster_id != world.bucket.backups[lost].manifest.cluster_id
 
 
-# --- A rollback that only the marks show
+# --- Several schedules, and other losses
 
 
-def roll_back_unobserved(world: Simulation, roll_back: Callable[[], object]) -> None:
-    """Let clients write past the lost revisions while neither the operator nor a recorder runs."""
-    world.faults.stop_operator()
-    world.recorders.hang = True
-    roll_back()
-    overtake(world)
-    world.faults.compact_behind_recorder("a")
-    world.faults.repair_operator()
-
-
-def test_unobserved_rollback_holds_the_last_backup(world: Simulation) -> None:
-    start(world, keep_last=1)
-    held, roll_back = back_up_later_writes(world)
-    keys = world.keys("a")
-    roll_back_unobserved(world, roll_back)
-    assert_held(world, held)
-    assert restore(world, FROM_SCHEDULE) == "Failed"
-    assert restore(world, printed_source(world), "a-chosen") == "Completed"
-    run_schedule(world, 2)
-    assert (world.keys("a"), is_paused(world)) == (keys, False)
-
-
-def test_each_unobserved_rollback_needs_its_own_acceptance(world: Simulation) -> None:
-    start(world, keep_last=1)
-    for _ in range(2):
-        held, roll_back = back_up_later_writes(world)
-        roll_back_unobserved(world, roll_back)
-        assert_held(world, held)
-        accept_as_printed(world)
-        run_schedule(world, 2)
-        assert (is_paused(world), held in world.bucket.backups) == (False, False)
-
-
-def test_unobserved_rollback_holds_the_recorded_writes(world: Simulation) -> None:
-    start(world, keep_last=1, **RECORDING)
-    held, roll_back = last_backup(world).name, world.faults.snapshot_volumes("a")
-    world.user.fill("a", 20)
-    world.run(10, seconds=3)
-    keys = world.keys("a")
-    roll_back_unobserved(world, roll_back)
-    assert_held(world, held)
-    assert restore(world, printed_source(world)) == "Completed"
-    assert world.keys("a") == keys
-
-
-@pytest.mark.parametrize("event", ["failed backups", "manual backup", "new prefix"])
-def test_unobserved_rollback_is_not_hidden(world: Simulation, event: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    start(world, keep_last=1)
-    held, roll_back = back_up_later_writes(world)
-    roll_back_unobserved(world, roll_back)
-    if event == "failed backups":
-        with monkeypatch.context() as patches:
-            patches.setattr(world.bucket, "write", refuse_upload)
-            world.wait_for_scheduled_backups(2)
-        assert last_backup(world).name == held
-    elif event == "manual backup":
-        world.user.back_up("a-manual")
-        world.settle()
-    else:
-        world.user.edit(*SCHEDULE, store={"s3": {"prefix": "other"}})
-    assert_held(world, held)
-
-
-async def refuse_upload(*_: object) -> None:
-    raise StoreError("The bucket is full.")
-
-
-def test_backup_without_a_quorum_outlasts_an_unobserved_rollback(world: Simulation) -> None:
-    start(world, keep_last=1)
-    world.user.edit(*CLUSTER, members=3)
-    run_schedule(world)
-    roll_back = world.faults.snapshot_volumes("a")
-    world.user.fill("a", 20)
-    world.faults.hang_members(["a-1", "a-2"])
-    world.wait_for_scheduled_backups(1)
-    unmarked = last_backup(world)
-    assert not unmarked.confirmed
-    roll_back_unobserved(world, roll_back)
-    run_schedule(world, 3)
-    assert (unmarked.name in world.bucket.backups, is_paused(world)) == (True, False)
-    assert f"Retention keeps {unmarked.name}" in message(world)
-
-    world.user.accept_last_backup("a")
-    run_schedule(world)
-    assert unmarked.name not in world.bucket.backups
-
-
-def test_backup_that_cannot_read_the_mark_does_not_hide_a_rollback(
-    world: Simulation, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def time_out(*_: object) -> int:
-        raise EtcdError(ErrorKind.TIMEOUT, "no response")
-
-    start(world, keep_last=1)
-    held, roll_back = back_up_later_writes(world)
-    roll_back_unobserved(world, roll_back)
-    with monkeypatch.context() as patches:
-        patches.setattr(MarkReader, "read_mark", time_out)
-        run_schedule(world, 2)
-    assert_held(world, held)
-
-
-def roll_back_behind_recorder(world: Simulation) -> tuple[str, set[str]]:
-    """Lose recorded writes while the recorder hangs. Return their base and their segments."""
-    base, roll_back = last_backup(world).name, world.faults.snapshot_volumes("a")
-    earlier = set(world.bucket.segment_names())
-    world.user.fill("a", 50)
-    world.run(10, seconds=3)
-    world.recorders.hang = True
-    roll_back()
-    world.run_until(lambda: world.write("a"))
-    return base, set(world.bucket.segment_names()) - earlier
-
-
-@pytest.mark.parametrize("new_keys", [5, 80])
-@pytest.mark.parametrize("event", ["none", "accepted base", "recreated schedule", "continuous backup is disabled"])
-def test_backup_notices_lost_recorded_writes_without_a_recorder(world: Simulation, event: str, new_keys: int) -> None:
-    start(world, keep_last=1, **RECORDING)
-    if event == "accepted base":
-        world.user.accept_last_backup("a")
-    base, segments = roll_back_behind_recorder(world)
-    world.user.fill("a", new_keys)
-    if event == "recreated schedule":
-        world.user.delete(*SCHEDULE)
-        world.recorders.are_new_pods_rejected = True
-        world.run(5)
-        world.user.apply_again(*SCHEDULE)
-    elif event == "continuous backup is disabled":
-        world.user.edit(*SCHEDULE, continuous={"enabled": False})
-    for _ in range(3):
-        world.wait_for_scheduled_backups(1)
-        world.user.fill("a", 2)
-    assert [backup["name"] for backup in world.status(*SCHEDULE).get("heldBackups", ())] == [base]
-    assert segments <= set(world.bucket.segment_names())
-
-
-async def refuse_listing(*_: object) -> list[str]:
-    raise StoreError("The listing has failed.")
-
-
-@pytest.mark.parametrize("is_accepted", [False, True])
-def test_backups_that_cannot_list_the_segments_expire_none_of_them(
-    world: Simulation, is_accepted: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    start(world, keep_last=1, **RECORDING)
-    run_schedule(world)
-    if is_accepted:
-        world.user.accept_last_backup("a")
-    base, segments = roll_back_behind_recorder(world)
-    world.user.fill("a", 80)
-    with monkeypatch.context() as patches:
-        patches.setattr(world.bucket, "folders", refuse_listing)
-        world.wait_for_scheduled_backups(3)
-    assert segments <= set(world.bucket.segment_names())
-    world.recorders.hang = False
-    assert_held(world, base)
-
-
-def test_failed_listing_of_the_segments_keeps_no_backup(world: Simulation, monkeypatch: pytest.MonkeyPatch) -> None:
-    start(world, keep_last=1, **RECORDING)
-    monkeypatch.setattr(world.bucket, "folders", refuse_listing)
-    for _ in range(3):
-        world.user.fill("a", 2)
-        run_schedule(world)
-    assert len(world.bucket.backups) == 1
-
-
-def test_former_store_without_a_recording_keeps_no_backup(world: Simulation) -> None:
-    start(world, keep_last=1)
+@pytest.mark.parametrize("was_recording", [False, True])
+def test_former_store_keeps_no_backup(world: Simulation, was_recording: bool) -> None:
+    start(world, keep_last=1, continuous={"enabled": was_recording})
     world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}}, **RECORDING)
     run_schedule(world, 2)
     assert len(world.bucket.backups) == 1
-
-
-def test_base_of_a_recording_that_began_on_an_idle_cluster_stays_in_a_former_store(world: Simulation) -> None:
-    start(world, keep_last=1)
-    world.user.edit(*SCHEDULE, **RECORDING)
-    world.settle()
-    base = last_backup(world).name
-    world.user.fill("a", 2)
-    world.run(10, seconds=3)
-    world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}})
-    run_schedule(world, 2)
-    assert base in world.bucket.backups
 
 
 def rename_schedule(world: Simulation, old: tuple[str, str] = SCHEDULE, name: str = "a-renamed") -> tuple[str, str]:
@@ -640,138 +459,9 @@ def rename_schedule(world: Simulation, old: tuple[str, str] = SCHEDULE, name: st
     return "EtcdBackupSchedule", name
 
 
-def record_later_writes(world: Simulation, *, is_copy_older: bool) -> tuple[BackupManifest, Callable[[], object]]:
-    """Record 30 writes. Return their base, and a rollback to that base or to before the recorder's first mark."""
-    roll_back_to_before_recording = world.faults.snapshot_volumes("a")
-    world.user.edit(*SCHEDULE, **RECORDING)
-    world.settle()
-    base, roll_back = last_backup(world), world.faults.snapshot_volumes("a")
-    world.user.fill("a", 30)
-    world.run(10, seconds=3)
-    return base, roll_back_to_before_recording if is_copy_older else roll_back
-
-
 def renamed_spans(world: Simulation) -> tuple[Span, ...]:
     names = (name.partition("/") for name in world.bucket._objects)
     return Recording().with_files(file for folder, _, file in names if folder == "a-renamed.segments").spans
-
-
-@pytest.mark.parametrize("is_noticed", [False, True])
-@pytest.mark.parametrize("is_copy_older", [False, True])
-def test_renamed_schedule_does_not_record_the_revisions_that_etcd_has_lost(
-    world: Simulation, is_noticed: bool, is_copy_older: bool
-) -> None:
-    start(world)
-    base, roll_back = record_later_writes(world, is_copy_older=is_copy_older)
-    keys = world.keys("a")
-    world.recorders.hang = not is_noticed
-    roll_back()
-    world.run_until(lambda: world.write("a"))
-    world.run(5, seconds=3)
-    renamed = rename_schedule(world)
-    world.recorders.hang = False
-    for _ in range(4):
-        world.run(10, seconds=3)
-        world.user.fill("a", 15)
-    world.run(10, seconds=3)
-    assert renamed_spans(world)[0].first_revision > base.revision + 31
-    source = {"scheduleRef": {"name": renamed[1]}, "name": base.name, "revision": base.revision + 30}
-    assert (restore(world, source), world.keys("a")) == ("Completed", keys)
-
-
-@pytest.mark.parametrize("is_deleted", [False, True])
-@pytest.mark.parametrize("is_copy_older", [False, True])
-def test_resumed_schedule_does_not_record_the_revisions_that_another_schedule_has_lost(
-    world: Simulation, is_deleted: bool, is_copy_older: bool
-) -> None:
-    start(world)
-    schedule = world.store.get(*SCHEDULE)
-    assert schedule is not None
-    other = "EtcdBackupSchedule", "a-renamed"
-    world.user.create(*other, schedule["spec"] | RECORDING)
-    world.run(15, seconds=3)
-    world.user.edit(*other, suspend=True)
-    world.run(5, seconds=3)
-    base, roll_back = record_later_writes(world, is_copy_older=is_copy_older)
-    keys = world.keys("a")
-    if is_deleted:
-        world.user.delete(*SCHEDULE)
-        world.run(5)
-    roll_back()
-    world.run_until(lambda: world.write("a"))
-    world.user.fill("a", 40)
-    world.user.edit(*other, suspend=False)
-    world.run(20, seconds=3)
-    source = {"scheduleRef": {"name": other[1]}, "name": base.name, "revision": base.revision + 30}
-    assert (restore(world, source), world.keys("a")) == ("Completed", keys)
-    assert not any(span.first_revision <= base.revision + 30 <= span.last_revision for span in renamed_spans(world))
-
-
-def test_renamed_schedule_notices_a_rollback_to_before_the_first_mark_although_etcd_has_caught_up(
-    world: Simulation,
-) -> None:
-    start(world)
-    roll_back = world.faults.snapshot_volumes("a")
-    world.user.edit(*SCHEDULE, **RECORDING)
-    world.settle()
-    world.user.fill("a", 30)
-    world.run(10, seconds=3)
-    world.recorders.hang = True
-    roll_back()
-    world.run_until(lambda: world.write("a"))
-    world.user.fill("a", 50)
-    renamed = rename_schedule(world)
-    world.recorders.hang = False
-    world.run(30, seconds=3)
-    assert reason(world, *renamed) == "RetentionPaused"
-
-
-def offered_revisions(world: Simulation, schedule: tuple[str, str]) -> list[int]:
-    return [int(revision) for revision in re.findall(r"--at (\d+)`", world.status(*schedule).get("message", ""))]
-
-
-def test_lost_writes_of_each_former_schedule_are_offered(world: Simulation) -> None:
-    start(world, **RECORDING)
-    roll_back = world.faults.snapshot_volumes("a")
-    world.user.fill("a", 10)
-    world.run(10, seconds=3)
-    second = rename_schedule(world)
-    world.user.fill("a", 3)  # Neither schedule records these writes.
-    world.run(15, seconds=3)
-    world.user.fill("a", 10)
-    world.run(10, seconds=3)
-    lost_revision = renamed_spans(world)[-1].last_revision
-    schedule = world.store.get(*second)
-    assert schedule is not None
-    world.user.delete(*second)
-    world.run(5)
-    roll_back_unobserved(world, roll_back)
-    world.recorders.hang = False
-    third = "EtcdBackupSchedule", "a-third"
-    world.user.create(*third, schedule["spec"])
-    world.run_until(lambda: bool(offered_revisions(world, third)))
-    assert lost_revision in offered_revisions(world, third)
-
-
-def test_offer_includes_the_lost_writes_that_only_a_suspended_schedule_has(world: Simulation) -> None:
-    start(world, **RECORDING)
-    schedule = world.store.get(*SCHEDULE)
-    assert schedule is not None
-    other = "EtcdBackupSchedule", "a-renamed"
-    world.user.create(*other, schedule["spec"])
-    world.run(15, seconds=3)
-    roll_back = world.faults.snapshot_volumes("a")
-    for suspended in (SCHEDULE, other):
-        world.user.fill("a", 10)
-        world.run(10, seconds=3)
-        world.user.edit(*suspended, suspend=True)
-        world.run(5, seconds=3)
-    roll_back()
-    world.run_until(lambda: world.write("a"))
-    world.user.fill("a", 50)
-    world.user.edit(*SCHEDULE, suspend=False)
-    world.run(30, seconds=3)
-    assert offered_revisions(world, SCHEDULE) == [renamed_spans(world)[-1].last_revision]
 
 
 def test_recorder_does_not_list_the_segments_of_other_clusters(
@@ -834,19 +524,6 @@ def test_base_follows_at_once_if_the_last_one_preceded_the_recording(world: Simu
     assert world.is_ready(*SCHEDULE), message(world)
 
 
-def test_extra_bases_slow_down_if_no_backup_finds_the_segments(
-    world: Simulation, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def find_nothing(*_: object, **__: object) -> Recording:
-        return Recording()
-
-    monkeypatch.setattr("etcd_operator.agent.backup.marks.read_recording", find_nothing)
-    start(world, keep_last=50)
-    world.user.edit(*SCHEDULE, **RECORDING)
-    world.run(60, seconds=20)
-    assert len(world.bucket.backups) < 10
-
-
 def test_window_stays_open_until_the_segments_reach_a_new_base(world: Simulation) -> None:
     start(world, keep_last=1, continuous={"enabled": True, "interval": "5m"})
     base = last_backup(world).name
@@ -854,107 +531,6 @@ def test_window_stays_open_until_the_segments_reach_a_new_base(world: Simulation
         world.user.fill("a", 1)
         world.step(20)
         assert world.is_ready(*SCHEDULE), message(world)
-
-
-def test_recorder_waits_for_the_store_before_it_passes_a_backup_that_it_has_missed(world: Simulation) -> None:
-    start(world, keep_last=5, **RECORDING)
-    world.recorders.hang = True
-    roll_back = world.faults.snapshot_volumes("a")
-    world.user.fill("a", 20)
-    world.wait_for_scheduled_backups(1)
-    lost = last_backup(world).name
-    world.faults.stop_operator()
-    roll_back()
-    overtake(world)
-    world.bucket.set_state("unreachable")
-    world.recorders.hang = False
-    world.run(5, seconds=3)
-    world.faults.end_all()
-    world.settle()
-    assert (is_paused(world), printed_source(world)["name"]) == (True, lost)
-
-
-def test_lost_segments_are_not_replayed_onto_a_manual_backup(world: Simulation) -> None:
-    start(world, keep_last=1, **RECORDING)
-    base, _ = roll_back_behind_recorder(world)
-    world.user.back_up("a-manual")
-    world.run(20, seconds=3)
-    world.user.restore("a-latest", FROM_SCHEDULE)
-    world.run(20, seconds=3)
-    assert world.phase("EtcdRestore", "a-latest") == "Failed"
-    assert f"--from {base}" in world.status("EtcdRestore", "a-latest")["message"]
-
-
-def test_last_base_in_a_former_store_stays_until_a_later_backup_is_accepted(world: Simulation) -> None:
-    start(world, keep_last=1, **RECORDING)
-    run_schedule(world)
-    base = last_backup(world).name
-    world.user.edit(*SCHEDULE, store={"s3": {"prefix": "new"}})
-    run_schedule(world, 3)
-    assert (base in world.bucket.backups, len(world.bucket.backups)) == (True, 2)
-    assert f"Retention keeps {base}" in message(world)
-    world.user.accept_last_backup("a")
-    world.settle()
-    assert base not in world.bucket.backups
-
-
-@pytest.mark.parametrize("is_manual", [False, True])
-@pytest.mark.parametrize("later_backups", [0, 2])
-def test_recorder_does_not_continue_a_lost_backup_that_it_has_missed(
-    world: Simulation, is_manual: bool, later_backups: int
-) -> None:
-    start(world, keep_last=5, **RECORDING)
-    world.recorders.hang = True
-    roll_back = world.faults.snapshot_volumes("a")
-    world.user.fill("a", 20)
-    if is_manual:
-        world.user.back_up("a-manual")
-    world.wait_for_scheduled_backups(0 if is_manual else 1)
-    world.run(10, seconds=3)
-    lost = world.bucket.history[-1].manifest
-    world.faults.stop_operator()
-    roll_back()
-    overtake(world)
-    world.faults.repair_operator()
-    world.wait_for_scheduled_backups(later_backups)
-    world.recorders.hang = False
-    world.settle()
-    assert (is_paused(world), printed_source(world)["name"]) == (True, lost.name)
-    assert restore(world, {**FROM_SCHEDULE, "name": lost.name, "revision": lost.revision + 5}) == "Failed"
-
-
-def test_recording_without_writes_is_not_continued_after_a_rollback(world: Simulation) -> None:
-    world.user.create_cluster("a")
-    world.settle()
-    world.user.fill("a", 100)
-    roll_back = world.faults.snapshot_volumes("a")
-    world.user.fill("a", 20)
-    keys = world.keys("a")
-    world.user.schedule("a", 1, **RECORDING)
-    run_schedule(world)
-    world.user.edit(*SCHEDULE, schedule="@yearly")
-    world.run(14, seconds=300)
-    world.faults.stop_operator()
-    world.recorders.hang = True
-    roll_back()
-    overtake(world)
-    world.faults.kill_recorders()
-    world.faults.end_all()
-    world.run(10, seconds=3)
-    world.user.edit(*SCHEDULE, schedule="*/30 * * * *")
-    run_schedule(world, 2)
-    assert restore(world, printed_source(world)) == "Completed"
-    assert world.keys("a") == keys
-
-
-def test_marks_in_the_store_show_a_rollback_without_the_etcdbackup(world: Simulation) -> None:
-    start(world, keep_last=5)
-    held, roll_back = back_up_later_writes(world)
-    world.user.delete("EtcdBackup", held)
-    world.settle()
-    roll_back_unobserved(world, roll_back)
-    assert_held(world, held)
-    assert restore(world, FROM_SCHEDULE) == "Failed"
 
 
 def test_keys_that_were_deleted_twice_are_both_offered(world: Simulation) -> None:

@@ -523,14 +523,14 @@ def test_rebuild_before_the_next_run_does_not_undo_a_restore(world: Simulation, 
     assert world.keys("a") == expected
 
 
-def rebuild_from_the_first_of_two_candidates(world: Simulation, kind: Kind) -> None:
-    """Lose everything, resume the schedule, expect a refusal, and choose the data that was planned."""
+def rebuild_from_the_only_candidate(world: Simulation, kind: Kind) -> None:
+    """Lose everything, resume the schedule, expect a refusal, and choose the data from before the switch."""
     lose_everything(world)
     world.user.edit(*SCHEDULE, suspend=False)
     if kind == "EtcdRestore":
         start_empty(world)
-    planned, _ = request(world, kind, FROM_SCHEDULE)
-    assert request(world, kind, FROM_SCHEDULE | planned) == []
+    (replaced,) = request(world, kind, FROM_SCHEDULE)
+    assert request(world, kind, FROM_SCHEDULE | replaced) == []
 
 
 @as_restore_and_bootstrap
@@ -539,11 +539,11 @@ def test_rebuild_asks_if_no_backup_has_followed_a_restore(world: Simulation, kin
     start_production(world, is_recorded=False)
     world.user.edit(*SCHEDULE, suspend=True)
     world.settle()
-    expected = world.keys("a")
     world.user.fill("a", 5)
+    expected = world.keys("a")
     world.user.restore("a-back", FROM_SCHEDULE)
     world.settle()
-    rebuild_from_the_first_of_two_candidates(world, kind)
+    rebuild_from_the_only_candidate(world, kind)
     assert world.keys("a") == expected
 
 
@@ -552,199 +552,40 @@ def test_rebuild_asks_if_no_backup_has_followed_a_restore(world: Simulation, kin
 def test_rebuild_asks_if_no_backup_has_followed_a_rollback(world: Simulation, kind: Kind) -> None:
     start_production(world, is_recorded=False)
     world.user.fill("a", 5)
-    expected = world.keys("a")
     world.user.restore("a-back", FROM_SCHEDULE)
     world.settle()
-    write_and_store(world)
+    expected = write_and_store(world)
     world.user.edit(*SCHEDULE, suspend=True)
     world.user.edit("EtcdRestore", "a-back", rollback=True)
     world.settle()
-    rebuild_from_the_first_of_two_candidates(world, kind)
+    rebuild_from_the_only_candidate(world, kind)
     assert world.keys("a") == expected
 
 
-def replace_data_without_a_backup(world: Simulation, operation: str) -> None:
-    """Switch to other data, without a safety snapshot in the schedule's store and without a backup afterward."""
-    if operation == "rollback":
-        world.user.restore("a-back", FROM_SCHEDULE, safetySnapshot=False)
-        world.settle()
-        write_and_store(world)
-    earlier_id, world.jobs.are_backups_slow = cluster_id(world), True
-    world.recorders.hang = True
-    if operation == "rollback":
-        world.user.edit("EtcdRestore", "a-back", rollback=True)
-    elif operation == "older backup":
-        world.user.restore("a-back", FROM_SCHEDULE | {"name": backups_of(world, earlier_id)[0]}, safetySnapshot=False)
-    else:
-        world.user.restore_foreign_data("a-other", keys=9, is_import=operation == "import", safetySnapshot=False)
-    world.run_until(lambda: world.is_ready(*CLUSTER) and cluster_id(world) != earlier_id)
-
-
-@with_and_without_recording
-@pytest.mark.parametrize("operation", ["older backup", "rollback", "import", "foreign backup"])
-@pytest.mark.sampled(every=4)
-def test_rebuild_asks_if_a_switch_has_left_no_snapshot(world: Simulation, operation: str, is_recorded: bool) -> None:
-    start_production(world, is_recorded=is_recorded)
-    write_and_store(world)
-    replace_data_without_a_backup(world, operation)
-    restored = world.keys("a")
-    world.faults.lose_all_objects()
-    world.jobs.are_backups_slow = world.recorders.hang = False
-    candidates = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
-    has_source = operation in ("older backup", "rollback")
-    assert len(candidates) == 1 + has_source, world.describe()
-    assert request(world, "EtcdCluster", candidates[0]) == []
-    assert (world.keys("a") == restored) == has_source
-    write_and_store(world)
-    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
-
-
-@pytest.mark.parametrize("schedule", ["kept", "applied first", "applied later"])
-@pytest.mark.parametrize("data", ["older backup", "import", "foreign backup", "latest"])
-@pytest.mark.sampled(every=5)
-def test_rebuild_asks_if_the_cluster_was_created_from_other_data(world: Simulation, data: str, schedule: str) -> None:
-    start_production(world, is_recorded=False)
-    write_and_store(world)
-    source = {"store": STORE, "name": backups_of(world, cluster_id(world))[0]} if data != "latest" else FROM_STORE
-    if data in ("import", "foreign backup"):
-        source = world.user.provide_foreign_data("a-other", keys=9, is_import=data == "import")
-    world.jobs.are_backups_slow = True
-    if schedule == "kept":
-        world.user.delete(*CLUSTER)
-        world.settle()
-        world.user.delete_claims("a")
-    else:
-        world.faults.lose_all_objects()
-    world.run(5)
-    if schedule == "applied first":
-        world.user.apply_again(*SCHEDULE)
-    world.user.rebuild("a", source)
-    world.run_until(lambda: world.is_ready(*CLUSTER))
-    if schedule == "applied later":
-        world.user.apply_again(*SCHEDULE)
-    world.settle()
-    restored = world.keys("a")
-    world.faults.lose_all_objects()
-    world.jobs.are_backups_slow = False
-    candidates = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
-    assert len(candidates) == {"latest": 0, "older backup": 2}.get(data, 1), world.describe()
-    if candidates:
-        assert request(world, "EtcdCluster", candidates[0]) == []
-    assert (world.keys("a") == restored) == (data in ("latest", "older backup"))
-    write_and_store(world)
-    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("has_continued", [True, False], ids=["continued", "lost at once"])
-def test_drill_of_an_older_backup_is_in_doubt_until_the_next_backup(world: Simulation, has_continued: bool) -> None:
-    start_production(world, is_recorded=False)
-    expected = write_and_store(world)
-    site = world.open_site("a", FROM_STORE | {"name": backups_of(world, cluster_id(world))[0]})
-    site.jobs.are_backups_slow = True
-    world.run_until(lambda: list(world.bucket.announcements()))
-    if has_continued:
-        expected = write_and_store(world)
-        assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
-    else:
-        world.jobs.are_backups_slow = True
-        for _ in range(2):  # Only a backup stores the choice.
-            _, last = recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
-            request(world, "EtcdCluster", last)
-    assert world.keys("a") == expected
-
-
-@pytest.mark.slow
-def test_latest_point_does_not_undo_the_import_that_a_live_cluster_began_with(world: Simulation) -> None:
-    start_production(world, is_recorded=False)
-    world.jobs.are_backups_slow = True
-    recover_from_total_loss(world, "EtcdCluster", world.user.provide_foreign_data("a-file", keys=9, is_import=True))
-    assert request(world, "EtcdRestore", FROM_SCHEDULE)
-    assert len(world.keys("a")) == 9
-
-
-@pytest.mark.slow
-def test_recovery_does_not_announce_the_bootstrap_again(world: Simulation) -> None:
-    start_production(world, members=3)
-    recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
-    write_and_store(world)
-    announcements = list(world.bucket.announcements())
-    fork_without_a_base(world, "recovery")
-    world.settle()
-    assert list(world.bucket.announcements()) == announcements
-
-
-def test_schedule_of_an_empty_cluster_does_not_recommend_only_replaced_data(world: Simulation) -> None:
-    start_production(world, is_recorded=False)
-    write_and_store(world)
-    replace_data_without_a_backup(world, "older backup")
-    lose_everything(world)
-    world.jobs.are_backups_slow = False
-    start_empty(world)
-    message = world.status(*SCHEDULE)["message"]
-    assert "a restore may have replaced" in message
-    assert "--schedule a-auto --latest" in message
-
-
-def test_store_of_a_suspended_schedule_learns_of_an_import(world: Simulation) -> None:
-    start_production(world, is_recorded=False)
-    world.user.edit(*SCHEDULE, suspend=True)
-    replace_data_without_a_backup(world, "import")
-    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE)
-
-
-@pytest.mark.parametrize("operation", ["older backup", "import", "rollback"])
-def test_store_of_manual_backups_learns_of_a_switch(world: Simulation, operation: str) -> None:
-    world.user.create_cluster("a")
-    world.settle()
-    for name in ("a-first", "a-second"):
-        world.user.fill("a", 20)
-        world.user.back_up(name)
-        world.settle()
-    if operation == "import":
-        world.user.restore_foreign_data("a-back", keys=9, is_import=True, safetySnapshot=False)
-    else:
-        world.user.restore("a-back", {"backupRef": {"name": "a-first"}}, safetySnapshot=False)
-    world.settle()
-    if operation == "rollback":
-        world.user.back_up("a-third")
-        world.settle()
-        world.user.edit("EtcdRestore", "a-back", rollback=True)
-        world.settle()
-    world.faults.lose_all_objects()
-    world.run(2)
-    assert request(world, "EtcdCluster", FROM_STORE)
-
-
-def test_store_of_a_rebuilt_cluster_without_backups_learns_of_a_restore(world: Simulation) -> None:
-    world.user.create_cluster("a")
-    world.settle()
-    for name in ("a-first", "a-second"):
-        world.user.fill("a", 20)
-        world.user.back_up(name)
-        world.settle()
-    world.faults.lose_all_objects()
-    world.run(2)
-    assert request(world, "EtcdCluster", FROM_STORE) == []
-    request(world, "EtcdRestore", FROM_STORE | {"name": "a-first"})
-    world.faults.lose_all_objects()
-    world.run(2)
-    assert request(world, "EtcdCluster", FROM_STORE)
-
-
-def test_writes_that_a_restore_of_the_latest_point_has_undone_do_not_return(world: Simulation) -> None:
+def test_rebuild_does_not_ask_after_a_key_restore(world: Simulation) -> None:
     start_production(world)
+    world.user.fill("a", 5)
+    world.user.restore_keys("a-keys", FROM_SCHEDULE | {"name": backups_of(world, cluster_id(world))[0]}, mode="Replace")
+    world.settle()
+    world.user.confirm_key_restore("a-keys")
+    world.settle()
     expected = write_and_store(world)
+    assert world.bucket.history[-1].manifest.safety_snapshot
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
+    assert world.keys("a") == expected
+
+
+def test_rebuild_does_not_ask_long_after_a_canceled_restore(world: Simulation) -> None:
+    start_production(world)
+    world.user.edit(*SCHEDULE, schedule="@yearly")
     world.kubernetes.nodes.unschedulable.add("a-0-restore")
-    world.user.restore("a-back", FROM_SCHEDULE, safetySnapshot=False)
+    world.user.restore("a-back", FROM_SCHEDULE)
     world.run_until(lambda: world.phase("EtcdRestore", "a-back") == "Staging")
-    write_and_store(world, 5)
-    world.jobs.are_backups_slow = world.recorders.hang = True
+    world.user.delete("EtcdRestore", "a-back")
     world.kubernetes.end_faults()
-    world.run_until(lambda: world.is_ready("EtcdRestore", "a-back"))
-    world.faults.lose_all_objects()
-    world.jobs.are_backups_slow = world.recorders.hang = False
-    rebuild_from_the_first_of_two_candidates(world, "EtcdCluster")
+    world.run(30, seconds=65)
+    expected = write_and_store(world)
+    assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []
     assert world.keys("a") == expected
 
 
@@ -753,12 +594,6 @@ def start_without_a_backup(world: Simulation, cluster: str = "a") -> None:
     world.settle()
     world.user.schedule(cluster, 3, schedule="0 0 29 2 *", continuous={"enabled": False})
     world.settle()
-
-
-def confirm_cutover(world: Simulation) -> None:
-    world.user.create_migration()
-    world.run_until(lambda: world.phase("EtcdMigration", MIGRATION) == "ReadyForCutover")
-    world.user.confirm_cutover()
 
 
 def test_migration_warns_unless_a_backup_will_follow_the_cutover(world: Simulation) -> None:
@@ -780,38 +615,6 @@ def test_migration_warns_unless_a_backup_will_follow_the_cutover(world: Simulati
     assert has_warning()
 
 
-@pytest.mark.parametrize("cluster", ["a", MIGRATION_TARGET], ids=["import", "migration"])
-def test_rebuild_does_not_start_empty_after_the_first_data_has_arrived(world: Simulation, cluster: str) -> None:
-    start_without_a_backup(world, cluster)
-    if cluster == MIGRATION_TARGET:
-        world.jobs.are_backups_slow = True
-        confirm_cutover(world)
-        world.run_until(lambda: world.phase("EtcdMigration", MIGRATION) == "Completed")
-    else:
-        replace_data_without_a_backup(world, "import")
-    world.faults.lose_all_objects()
-    world.run(2)
-    world.user.create_cluster(cluster, bootstrap={"from": FROM_STORE, "startEmptyIfNoBackup": True})
-    world.settle()
-    assert not world.is_ready("EtcdCluster", cluster)
-    assert "A restore began" in world.status("EtcdCluster", cluster)["message"]
-
-
-def test_cutover_does_not_fence_the_source_while_the_store_is_down(world: Simulation) -> None:
-    start_without_a_backup(world, MIGRATION_TARGET)
-    world.bucket.set_state("read-only")
-    confirm_cutover(world)
-    world.run(30, seconds=3)
-    assert (world.phase("EtcdMigration", MIGRATION), bool(world.source.fences)) == ("Preparing", False)
-    assert "spec.suspend" in world.status("EtcdMigration", MIGRATION)["message"]
-    world.run(30, seconds=30)
-    assert world.phase("EtcdMigration", MIGRATION) == "Canceled"
-    world.bucket.set_state("up")
-    world.settle()
-    assert world.status("EtcdCluster", MIGRATION_TARGET)["empty"]
-    assert world.is_ready("EtcdCluster", MIGRATION_TARGET)
-
-
 def test_new_schedule_backs_up_the_restored_data_of_another_cluster(world: Simulation) -> None:
     start_without_a_backup(world)
     world.user.restore_foreign_data("a-other", keys=9, is_import=False)
@@ -819,24 +622,14 @@ def test_new_schedule_backs_up_the_restored_data_of_another_cluster(world: Simul
     assert backups_of(world, cluster_id(world))
 
 
-def test_restore_waits_for_a_store_that_cannot_record_it(world: Simulation) -> None:
+def test_restore_without_a_safety_snapshot_needs_only_read_access(world: Simulation) -> None:
     start_production(world, is_recorded=False)
     expected, first = world.keys("a"), backups_of(world, cluster_id(world))[0]
     write_and_store(world)
     world.bucket.set_state("read-only")
-    world.user.restore("a-latest", FROM_SCHEDULE, safetySnapshot=False)
-    world.run_until(lambda: world.is_ready("EtcdRestore", "a-latest"))  # A rebuild would get the same data.
-
     world.user.restore("a-back", FROM_SCHEDULE | {"name": first}, safetySnapshot=False)
-    world.run(30, seconds=3)
-    assert world.phase("EtcdRestore", "a-back") == "Pending"
-    message = world.status("EtcdRestore", "a-back")["message"]
-    assert "denied access" in message
-    assert "spec.suspend" in message
-    world.user.edit(*SCHEDULE, suspend=True)
     world.run_until(lambda: world.is_ready("EtcdRestore", "a-back"))
     assert world.keys("a") == expected
-    assert not [pod for pod in world.store.all("Pod") if pod["metadata"]["name"].startswith("a-back")]
 
 
 def test_new_schedule_backs_up_an_import_that_replaced_data(world: Simulation) -> None:
@@ -919,12 +712,13 @@ def test_rebuild_asks_if_a_recovery_kept_a_write_that_was_never_recorded(world: 
 def test_lag_grows_while_the_recorded_writes_have_no_base(world: Simulation, cause: str) -> None:
     start_production(world)
     if cause == "import":
-        replace_data_without_a_backup(world, cause)
+        earlier_id, world.jobs.are_backups_slow = cluster_id(world), True
+        world.user.restore_foreign_data("a-other", keys=9, is_import=True, safetySnapshot=False)
+        world.run_until(lambda: world.is_ready(*CLUSTER) and cluster_id(world) != earlier_id)
     else:
         world.jobs.are_backups_slow = True
         world.applications.add("a")
         world.faults.compact_behind_recorder("a")
-    world.recorders.hang = False
     write_and_store(world)
     world.run(20, seconds=20)
     assert (world.operator.recorder_lags["a"] or 0) >= 400

@@ -17,7 +17,6 @@ from model.scenarios.builders_restore import cluster_with_backup, spec
 from model.scenarios.restore import test_quorum_recovery as recovery
 from model.scenarios.restore.test_recreated_objects import delete_all_but_volumes, restore_manifest
 from model.simulator.world import World
-from support.helpers import agent_result, status_with_sidecar
 from support.manifests import annotations
 
 DAY_SECONDS = 86400
@@ -139,12 +138,6 @@ def begin_rollback_with_snapshot(world: World) -> Manifest:
     return snapshot
 
 
-def complete_announcements(world: World) -> None:
-    for pod in world.store.all("Pod"):
-        if "announce" in pod["spec"]["containers"][0].get("command", ()):
-            world.edit("Pod", pod["metadata"]["name"], {"status": status_with_sidecar(pod, agent_result({}))})
-
-
 @pytest.mark.parametrize("outcome", ["Completed", "waived", "expired", "withdrawn"])
 def test_rollback_waits_for_its_safety_snapshot(world: World, outcome: str) -> None:
     world.store.create(restore_manifest("one"))
@@ -161,8 +154,6 @@ def test_rollback_waits_for_its_safety_snapshot(world: World, outcome: str) -> N
     else:
         world.edit("EtcdRestore", "one", {"spec": {"rollback": outcome != "withdrawn"}})
         world.set_backup_status(snapshot, phase="Completed")
-    run(world, 3)
-    complete_announcements(world)
     run(world)
     expected = {"expired": "CannotRollBack", "withdrawn": "Completed"}.get(outcome, "RolledBack")
     assert (reason(world), world.cluster_id == cluster_id) == (expected, expected != "RolledBack")

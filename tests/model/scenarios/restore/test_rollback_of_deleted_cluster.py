@@ -7,7 +7,6 @@ import pytest
 from model.scenarios.builders_restore import cluster_with_backup, spec
 from model.scenarios.restore.test_consent import (
     begin_rollback_with_snapshot,
-    complete_announcements,
     reason,
     reconcile_restores,
     request_rollback,
@@ -190,8 +189,6 @@ def test_interrupted_rollback_names_its_own_safety_snapshot(world: World) -> Non
     restore(world)
     snapshot = begin_rollback_with_snapshot(world)["metadata"]["name"]
     world.set_backup_status(snapshot, phase="Completed")
-    run(world, 3)
-    complete_announcements(world)
     run(world, until=lambda: status(world)["phase"] == "RollingBack")
     delete_cluster(world)
     run(world, 3)

@@ -21,7 +21,6 @@ from etcd_operator.runtime.controller import Key
 from model.profiles import machine_settings
 from support.fakes.api import Api
 from support.fakes.context import make_context
-from support.helpers import agent_result, status_with_sidecar
 from support.restores import NOW, cluster, manifest
 
 STORE = {"s3": {"bucket": "etcd"}}
@@ -153,10 +152,8 @@ class Restores(RuleBasedStateMachine):
         self.api.writes_until_crash, self.api.after = writes, after
 
     @rule()
-    def complete_snapshots_and_announcements(self) -> None:
+    def complete_snapshots(self) -> None:
         for kind, _, name in list(self.api.objects):
-            if kind == "Pod" and "status" not in (pod := self.api.named(kind, name)):
-                self.api.change(kind, name, {"status": status_with_sidecar(pod, agent_result({}))})
             if kind == "EtcdBackup" and not self.api.named(kind, name).get("status"):
                 self._complete(name)
 
@@ -223,7 +220,7 @@ class Restores(RuleBasedStateMachine):
         for _ in range(40):
             writes = len(self.api.writes)
             # The controller runs last. A round without writes then means that it has seen every change.
-            self.complete_snapshots_and_announcements()
+            self.complete_snapshots()
             self.advance_cluster()
             for name in NAMES:
                 self.reconcile(name)

@@ -8,7 +8,6 @@ from typing import Literal
 
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
 from etcd_operator.clients.etcd.snapshot import Block
-from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.continuous.segments import Segment, Span
 from model.simulator.restores import Backup, Backups
@@ -146,9 +145,6 @@ class ObjectStore:
 
     def segment_names(self) -> Sequence[str]:
         return [name for name in self._objects if "/" in name]
-
-    def announcements(self) -> Iterator[Announcement]:
-        return filter(None, map(Announcement.parse, self._objects))
 
     def lose_all_objects(self) -> None:
         self.lose(*self._objects)

@@ -7,14 +7,14 @@ import asyncio
 from collections.abc import Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
-from typing import Any, cast
+from typing import Any
 
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.recorder import LIST_SECONDS, Recorder
 from etcd_operator.agent.store.errors import StoreError
-from etcd_operator.clients.etcd.history import Change, HistoryReader
+from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import timeline_of
@@ -29,7 +29,6 @@ from model.simulator.applied import live_puts
 from model.simulator.etcd import Data
 from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
 from model.simulator.product.backup_store import ObjectStore
-from model.simulator.product.marks import MarkLeases
 from support.manifests import is_terminating
 
 
@@ -45,7 +44,7 @@ class SteppedRecorder(Recorder):
     was_connected = False
     listed_at = 0.0
 
-    async def step(self, data: Data | None, oldest_revision: int, marks: MarkLeases) -> None:
+    async def step(self, data: Data | None, oldest_revision: int) -> None:
         """Receive the committed entries of the member that the Service leads to, if any, and store the segments."""
         if self._recording is None or self._clock() - self.listed_at >= LIST_SECONDS:
             self.listed_at = self._clock()
@@ -53,37 +52,27 @@ class SteppedRecorder(Recorder):
         if self._recording is None:
             return
         self._etcd_problem = "" if data else "Cannot watch etcd. Run `kubectl etcd status`."
-        is_connected = False
         if data is not None:
             try:
-                await self._receive(data, oldest_revision, cast(HistoryReader, marks.reader(data)))
-                is_connected = True
+                self._receive(data, oldest_revision)
             except EtcdError as error:
                 self._etcd_problem = f"Cannot watch etcd: {error}."
-            except StoreError as error:
-                await self._pause_after(error)
-                return
         elif self._cutter:
             self._cutter.flush(self._now_ms())
-        self.was_connected = is_connected
+        self.was_connected = data is not None
         try:
             await self._upload_pending()
         except StoreError as error:
             await self._pause_after(error)
 
-    async def _receive(self, data: Data, oldest_revision: int, reader: HistoryReader) -> None:
+    def _receive(self, data: Data, oldest_revision: int) -> None:
         timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
-        if not self.was_connected:
-            await self._resume(reader, timeline, oldest_revision, data.revision)
-        cutter = await self._cutter_for(reader, timeline, oldest_revision, data.revision)
+        cutter = self._cutter_for(timeline, oldest_revision, data.revision)
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:
-            self._skip_to(data.revision)
-            cutter = await self._resume(reader, timeline, oldest_revision, data.revision)
+            cutter = self._skip_to(data.revision, "they are compacted")
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
-        if not cutter.mark or cutter.last_revision < data.revision:
-            await self._leave_mark(reader, cutter)
         for revision in range(cutter.last_revision + 1, data.revision + 1):
             _, entry = data.log[revision - data.revision_offset - 1]
             change = Change(
@@ -102,17 +91,15 @@ class SteppedRecorder(Recorder):
 
 
 def _fingerprint_at(data: Data, revision: int) -> int:
-    """Each entry counts as a deletion, because a simulated base has no last write, and that matches any deletion."""
     position = revision - data.revision_offset
     entries = [entry.encode() for _, entry in data.log[max(position - 1, 0) : position]]
-    return fingerprint_of([], entries, len(live_puts(data.log[: max(position, 0)])))
+    return fingerprint_of(entries, [], len(live_puts(data.log[: max(position, 0)])))
 
 
 class Recorders:
     """The Deployment controller and the kubelet for recorders."""
 
-    def __init__(self, kubernetes: Controllers, bucket: ObjectStore, marks: MarkLeases) -> None:
-        self._marks = marks
+    def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
         self._kubernetes = kubernetes
         self._store = kubernetes.store
         self._bucket = bucket
@@ -145,7 +132,7 @@ class Recorders:
                 recorder.was_connected = False
             else:
                 data = self._served_data(pod["metadata"]["labels"][CLIENT_OF])
-                run_async(recorder.step(data, self._oldest_revision(data) if data else 0, self._marks))
+                run_async(recorder.step(data, self._oldest_revision(data) if data else 0))
 
     def _oldest_revision(self, data: Data) -> int:
         restored_entries = len(self._kubernetes.etcd.restored.get(data.cluster_id, ())) if data.compacted else 0

@@ -9,7 +9,7 @@ import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -27,7 +27,6 @@ from etcd_operator.agent.restore.fetch import fetch, requested_revision
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.continuous.protocol import ReplayTestTask
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
-from etcd_operator.core.etcd.marks import MarkNames
 from etcd_operator.core.helper.protocol import (
     IDENTITY_VARIABLE,
     NAME_VARIABLE,
@@ -137,21 +136,6 @@ class Downloads:
         return content
 
 
-@dataclass
-class _Overlap:
-    """Takes the place of `Overlap`. A simulated base has no deletions, so only the recorded puts are compared."""
-
-    base: Backup
-    entries: list[str] = field(default_factory=list)
-
-    @property
-    def differs(self) -> bool:
-        return not set(live_puts([(0, entry) for entry in self.entries])) <= set(self.base.entries)
-
-    def add(self, revision: int, writes: Iterable[str]) -> None:
-        self.entries += writes
-
-
 class _Merge:
     """Takes the place of `MergePlanner` and of its `MergePlan`. Each revision has one write, which is a log entry."""
 
@@ -183,12 +167,6 @@ class _Merge:
 
     def compute_keys_checksum(self) -> int:
         return checksum_of(self.entries)
-
-    def read_mark(self, names: MarkNames) -> int:
-        return dict(self.base.marks).get(names.lease_ids[0], 0)
-
-    def overlap_from(self, first_revision: int) -> _Overlap:
-        return _Overlap(self.base)
 
     def add(self, revision: int, writes: Iterable[str]) -> None:
         if revision != self.revision + 1:

@@ -91,13 +91,11 @@ class Faults:
         assert leader is not None
         data = copy.deepcopy(leader.data)
         history = copy.deepcopy(world.etcd.history[data.cluster_id])
-        marks = dict(world.marks.by_cluster_id[data.cluster_id])
 
         def roll_back() -> frozenset[str]:
             self.cut_power(cluster, damaged=())
             for volume, snapshot in zip(volumes, snapshots, strict=True):
                 volume.directories = copy.deepcopy(snapshot)
-            world.marks.by_cluster_id[data.cluster_id] = dict(marks)
             # The checks of each step would blame the operator for the loss.
             world.etcd.history[data.cluster_id] = history
             lost = frozenset(world.ledger.of_cluster[cluster] - data.keys)

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
 
-from etcd_operator.agent.backup import marks, save, source
+from etcd_operator.agent.backup import save, source
 from etcd_operator.agent.backup.check import check, summarize_store
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
@@ -18,7 +18,6 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.history import HistoryReader
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.continuous.protocol import PruneTask
@@ -36,7 +35,6 @@ from model.simulator.product.backup_store import ObjectStore, no_blocks
 from model.simulator.product.continuous import run_async
 from model.simulator.product.downloads import Downloads
 from model.simulator.product.key_restores import KeyRestores
-from model.simulator.product.marks import MarkLeases
 from model.simulator.restores import Backup
 from model.simulator.store import Store
 from support.helpers import agent_error, agent_result
@@ -75,15 +73,8 @@ class Jobs:
     """Runs every Job. A pod starts in one pass and finishes in the next."""
 
     def __init__(
-        self,
-        store: Store,
-        etcd: Etcd,
-        bucket: ObjectStore,
-        downloads: Downloads,
-        key_restores: KeyRestores,
-        mark_leases: MarkLeases,
+        self, store: Store, etcd: Etcd, bucket: ObjectStore, downloads: Downloads, key_restores: KeyRestores
     ) -> None:
-        self._marks = mark_leases
         self._downloads = downloads
         self._key_restores = key_restores
         self._store = store
@@ -190,8 +181,6 @@ class Jobs:
         work: Coroutine[Any, Any, dict[str, Any] | None]
         if "check-store" in container["command"]:
             work = self._check_store(container["command"], environment[NAME_VARIABLE])
-        elif "announce" in container["command"]:
-            work = self._announce(container["command"][-1])
         elif container["command"][-1] == "select":
             work = self._downloads.select(container)
         elif "restore-keys" in container["command"]:
@@ -203,8 +192,8 @@ class Jobs:
         else:
             task = save.Task(**json.loads(environment[TASK_VARIABLE]) | {"certificate": ""})
             work = save.save(task, self._bucket, cast(EtcdClient, None), Progress())
-        clock = SimpleNamespace(now=lambda zone: self._store.now, time=self._store.now.timestamp)
-        with patch.multiple(save, find_source=self._find_source, datetime=clock), patch.object(marks, "time", clock):
+        clock = SimpleNamespace(now=lambda zone: self._store.now)
+        with patch.multiple(save, find_source=self._find_source, datetime=clock):
             try:
                 return agent_result(run_async(work) or {})
             except AgentError as error:
@@ -212,12 +201,8 @@ class Jobs:
 
     async def _check_store(self, command: list[str], name: str) -> dict[str, Any]:
         options = dict(argument.partition("=")[::2] for argument in command)
-        announcement = options.get("--announce", "")
-        await check(self._bucket, name, needs_deletion="--needs-deletion" in options, announcement=announcement)
+        await check(self._bucket, name, needs_deletion="--needs-deletion" in options)
         return await summarize_store(self._bucket, options["--schedule"], options["--cluster"])
-
-    async def _announce(self, name: str) -> None:
-        await self._bucket.create(name, b"")
 
     async def _remove(self, environment: Mapping[str, str]) -> dict[str, Any]:
         result = await remove(self._bucket, environment[NAME_VARIABLE], backup=environment[UID_VARIABLE])
@@ -257,7 +242,6 @@ class Jobs:
             alarms=applied.alarms,
             version=process.version,
             cluster_id=cluster_id,
-            marks=tuple(self._marks.by_cluster_id[data.cluster_id].items()),
         )
         file = self._bucket.encode_snapshot(content)
         return SnapshotSource(
@@ -269,7 +253,6 @@ class Jobs:
             compacted_revision=0,
             keys=len(entries),
             read_key_ages=read_key_ages,
-            connect=(lambda: cast(HistoryReader, self._marks.reader(data))) if self._etcd.is_ready(process) else None,
             confirmed=self._etcd.is_ready(process),
             hash=None,
             first=file,

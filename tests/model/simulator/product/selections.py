@@ -12,7 +12,6 @@ import re
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 
-from etcd_operator.core.backup.announcement import UNKNOWN_CLUSTER_ID, Announcement, cluster_digest
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.model import hex_id
 from model.simulator.product.backup_store import StoredBackup
@@ -72,10 +71,8 @@ class SelectionCheck:
             is_latest = is_latest or self._has_all_surviving_backups(current, expected.timeline, actual)
         if not switched and not is_latest:
             return f"the latest point is {expected} for {current}, but {actual} was selected"
-        if actual and current.cluster_id != self._live_id and self._undoes_announced_restore(current, actual):
+        if actual and current.cluster_id != self._live_id and self._undoes_restore(current, actual):
             return f"{actual} was selected, although a restore has replaced it"
-        if actual and self._undoes_announced_bootstrap(current, actual):
-            return f"{actual} was selected, although the cluster was since created from other data"
         forgotten = [item for item in self._timelines if item is not current and self._is_forgotten(item, current)]
         return f"{actual} was selected, although nobody gave up {forgotten}" if forgotten else ""
 
@@ -136,29 +133,20 @@ class SelectionCheck:
         later = self._timelines[self._timelines.index(current) :]
         return [item for item in later if (item.site, item.cluster) == (current.site, current.cluster)]
 
-    def _undoes_announced_restore(self, current: Timeline, point: Point) -> bool:
-        """Whether the point has data that an announced restore has really replaced."""
-        is_announced = any(item.cluster_id == current.cluster_id for item in self._world.bucket.announcements())
+    def _undoes_restore(self, current: Timeline, point: Point) -> bool:
+        """Whether the point has data that a restore has really replaced after its safety snapshot."""
         successor = next((item for item in self._since(current) if item.replaced is current), None)
-        if not is_announced or successor is None or point.timeline is not current:
+        if not self._ends_with_safety_snapshot(current) or successor is None or point.timeline is not current:
             return False
         return point.revision > dict(successor.ancestry()).get(current, 0)
 
-    def _undoes_announced_bootstrap(self, current: Timeline, point: Point) -> bool:
-        since = max(self._holdings.last_time(current), current.started_at)
-        subject = (cluster_digest(self._selected.query.cluster.key), UNKNOWN_CLUSTER_ID)
-        is_announced = any(
-            item.requested_at > since and self._source_of(item) != point
-            for item in self._world.bucket.announcements()
-            if (item.cluster, item.cluster_id) == subject
-        )
-        # A later timeline that the store shows has told it the outcome.
-        is_last = not any(self._holdings.shows(item) for item in self._timelines[self._timelines.index(current) + 1 :])
-        return is_announced and is_last and point.timeline is current and self._has_later_bootstrap(current, point)
-
-    def _source_of(self, restore: Announcement) -> Point | None:
-        source = self._world.bucket.backups.get(restore.source)
-        return self._point_of(restore.source, restore.revision or (source.manifest.revision if source else 0))
+    def _ends_with_safety_snapshot(self, timeline: Timeline) -> bool:
+        """Whether an EtcdRestore has taken the timeline's last backup, and the recording ends soon afterward."""
+        last = max(self._holdings.backups(timeline), key=lambda backup: backup.serial, default=None)
+        if last is None or "-before-" not in last.manifest.name:
+            return False
+        recorded_for = self._holdings.last_time(timeline) - datetime.fromisoformat(last.manifest.completed_at)
+        return recorded_for <= timedelta(minutes=30)
 
     def _last_point(self, timeline: Timeline) -> Point | None:
         return self._holdings.last_point(timeline, self._only)
@@ -235,8 +223,7 @@ class SelectionCheck:
             not self._holdings.bases_for(expected, self._only)
             or self._has_unrecorded_writes(current, expected)
             or self._is_empty_beside_data(current)
-            or ("began to replace" in message and self._was_lost_during_restore(current, expected))
-            or ("was created from" in message and self._has_later_bootstrap(current, expected))
+            or (current.cluster_id != self._live_id and self._ends_with_safety_snapshot(current))
             or self._may_be_held(current, expected)
             or any(self._with_open_rollbacks(current))
             or any(self._is_rival(timeline, current) for timeline in self._timelines)
@@ -270,38 +257,6 @@ class SelectionCheck:
         """Whether the cluster went back to a time when it was created again, and had no keys."""
         has_data = self._holdings.has_data
         return not any(has_data(item) for item, _ in current.ancestry()) and any(map(has_data, self._timelines))
-
-    def _was_lost_during_restore(self, current: Timeline, expected: Point) -> bool:
-        """Whether the cluster is gone, and stored its last file while an EtcdRestore could still change its data."""
-        last_time = self._holdings.last_time(current).replace(microsecond=0)
-
-        def is_open(restore: Announcement, timeline: Timeline) -> bool:
-            histories = (backup.manifest.history for backup in self._holdings.backups(timeline))
-            return (
-                (restore.may_switch_after(last_time) if timeline is current else restore.requested_at > last_time)
-                and not any(f"{restore.request}/abandoned" in history for history in histories)
-                and self._source_of(restore) != expected
-            )
-
-        return current.cluster_id != self._live_id and any(
-            is_open(restore, timeline)
-            for timeline in self._since(current)
-            for restore in self._world.bucket.announcements()
-            if restore.cluster_id == timeline.cluster_id != self._live_id
-        )
-
-    def _has_later_bootstrap(self, current: Timeline, expected: Point) -> bool:
-        """Whether the timeline is not live, and a cluster with its name began with other data after its last file.
-
-        That cluster can be lost, live or a drill. A later choice does not end the doubt until a backup has stored it.
-        """
-        last_time = self._holdings.last_time(current)
-        return current.cluster_id != self._live_id and any(
-            (other.parent, other.fork_revision) != (expected.timeline, expected.revision)
-            for other in self._timelines
-            if other is not current and other.cluster == current.cluster and other.started_at > last_time
-            if other.is_restored and other.replaced is None
-        )
 
     def _may_be_held(self, current: Timeline, expected: Point) -> bool:
         """Whether a client has deleted keys that a backup has, or whether that is unknown."""

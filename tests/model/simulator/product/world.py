@@ -25,7 +25,6 @@ from model.simulator.product.downloads import Downloads
 from model.simulator.product.jobs import Jobs
 from model.simulator.product.key_restores import KeyRestores
 from model.simulator.product.ledger import Ledger
-from model.simulator.product.marks import MarkLeases
 from model.simulator.product.timelines import Timeline, Timelines
 from model.simulator.product.work_queue import WorkQueue
 from model.simulator.store import Store
@@ -88,12 +87,11 @@ class ProductWorld:
             self.bucket.share_objects_of(production.bucket)
             # The checks in each site judge selections by what all sites have staged.
             self.kubernetes.backups.sources = production.kubernetes.backups.sources
-        self.marks = MarkLeases()
-        self.recorders = Recorders(self.kubernetes, self.bucket, self.marks)
+        self.recorders = Recorders(self.kubernetes, self.bucket)
         self.downloads = Downloads(self.store, self.bucket)
         self.kubernetes.backups.download = self.downloads.stage
         self.key_restores = KeyRestores(self.kubernetes, self.bucket, self.downloads)
-        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.downloads, self.key_restores, self.marks)
+        self.jobs = Jobs(self.store, self.etcd, self.bucket, self.downloads, self.key_restores)
         self.source = Source(version="3.6.16", values=["/source/0"])
         self.migration_pods = MigrationPods(self.kubernetes, self.source, self._clock, target=MIGRATION_TARGET)
         self.kubernetes.sync_migration_pod = self.migration_pods.sync

@@ -59,9 +59,8 @@ async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> Non
     [
         ({}, "a-second"),
         ({"cluster_id": "e2", "history": ["e1/replaced", "e1.1000.e2.1/source"]}, "a-second"),
-        ({"safety_snapshot": True}, "a-second"),
     ],
-    ids=["later", "restored", "safety snapshot"],
+    ids=["later", "restored"],
 )
 async def test_latest_is_selected_by_time(store: Folder, fields: dict[str, Any], expected: str) -> None:
     await save_backup(store, "a-second", revision=2000, **fields)

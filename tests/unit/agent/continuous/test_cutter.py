@@ -98,11 +98,18 @@ def test_first_confirmation_is_stored_at_once_after_catching_up() -> None:
     assert [(span.last_revision, span.until_ms) for span in history.recording.spans] == [(3, 0), (3, START_MS)]
 
 
-@pytest.mark.parametrize("is_put", [False, True])
-def test_only_a_deletion_can_have_been_compacted_away(is_put: bool) -> None:
+@pytest.mark.parametrize("is_new_recorder", [False, True])
+@pytest.mark.parametrize(("puts", "is_next"), [([b"recorded"], True), ([], True), ([b"other"], False)])
+def test_last_revision_must_have_the_recorded_writes_unless_they_are_unknown(
+    is_new_recorder: bool, puts: list[bytes], is_next: bool
+) -> None:
     history = History()
-    cutter, fingerprint = history.cutter, fingerprint_of([b"put"] * is_put, [b"key"], 5)
-    change = Change(revision=2, events=b"", lease_ids=(), fingerprint=fingerprint)
+    cutter = history.cutter
+    change = Change(revision=2, events=b"", lease_ids=(), fingerprint=fingerprint_of([b"recorded"], [], 5))
     cutter.add(Record(change=change, arrived_ms=START_MS, lease_ttls={}))
-    following = Change(revision=3, events=b"", lease_ids=(), previous_fingerprint=fingerprint_of([], [], 5))
-    assert cutter.is_next(following) is not is_put
+    cutter.flush(START_MS)
+    if is_new_recorder:
+        tag = history.recording.last_tag("ns.1")
+        cutter = Cutter("ns.1", 2, interval_ms=10_000, recipients=(), emit=print, last_tag=tag)
+    following = Change(revision=3, events=b"", lease_ids=(), previous_fingerprint=fingerprint_of(puts, [], 5))
+    assert cutter.is_next(following) is is_next

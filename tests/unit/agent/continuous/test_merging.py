@@ -7,15 +7,14 @@ import random
 import shutil
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.continuous.codec import SegmentEncoder
 from etcd_operator.agent.continuous.merging import MergeTarget
-from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.agent.continuous.timeline import locate
 from etcd_operator.agent.restore import stage
 from etcd_operator.agent.restore.fetch import fetch
@@ -25,10 +24,7 @@ from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.api.cluster.spec import SUPPORTED_MINORS
 from etcd_operator.core.backup.metadata import manifest_name
 from etcd_operator.core.backup.restore_history import Fork, Origin
-from etcd_operator.core.continuous.protocol import PruneTask
-from etcd_operator.core.continuous.segments import HistoryMarker, from_milliseconds
-from etcd_operator.core.continuous.windows import Base
-from etcd_operator.core.etcd.marks import mark_names
+from etcd_operator.core.continuous.segments import HistoryMarker, Span, from_milliseconds
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.protobuf import decode_fields, encode_fields
 from etcd_operator.core.snapshot.bbolt import MAX_READ_BYTES
@@ -347,11 +343,6 @@ def history_with_heartbeats(writes: Writes) -> History:
     return history
 
 
-def recorder_mark(mark: int) -> Buckets:
-    lease_id = mark_names("recorder", "auto", "1f").lease_ids[1]
-    return {b"lease": {lease_id.to_bytes(8, "big"): encode_fields({1: lease_id, 2: mark})}}
-
-
 class ArchivingStore(Folder):
     archived = ""
 
@@ -359,27 +350,6 @@ class ArchivingStore(Folder):
         if name == self.archived:
             raise StoreError("The object is archived.")
         return super().read(name)
-
-
-@pytest.mark.parametrize("is_compacted", [False, True])
-@pytest.mark.parametrize("difference", DIFFERENT_WRITES)
-async def test_base_is_not_joined_with_another_history(replay: Replay, difference: str, is_compacted: bool) -> None:
-    own, other = map(history_with_heartbeats, DIFFERENT_WRITES[difference])
-    entries = own.entries(own.revision, compaction=own.revision if is_compacted else 0)
-    await own.save_base(replay.store, {b"key": entries} | recorder_mark(2))
-    for revision in range(2, other.write({b"later": b""}) + 1):
-        await other.save_segment(replay.store, revision, revision, mark=revision)
-    message = await replay.refusal(other.revision)
-    assert "has another history" in message
-    assert message.endswith(f"point is revision {own.revision}.")
-
-
-async def test_base_with_another_deletion_is_not_joined(replay: Replay) -> None:
-    own = history_with_heartbeats([{b"first": b"", b"second": None}])
-    other = history_with_heartbeats([{b"first": b""}])
-    await own.save_base(replay.store)
-    await other.save_segment(replay.store, 3, other.write({b"later": b""}))
-    assert "has another history" in await replay.refusal(other.revision)
 
 
 @pytest.mark.parametrize("has_earlier_segments", [False, True])
@@ -392,91 +362,6 @@ async def test_base_that_has_compacted_another_deletion_is_not_joined(
     last = other.write({b"later": b""})
     await other.save_segment(replay.store, 2 if has_earlier_segments else last, last)
     assert "has another history" in await replay.refusal(last)
-
-
-async def record_after_base_without_marks(replay: Replay, own: History, recorded: History, mark: int = 2) -> list[str]:
-    """Store a base at revision 6 with this mark of the recorder, and a segment for each revision from 2 to 7."""
-    await own.save_base(replay.store, recorder_mark(mark), safety_snapshot=True)
-    revisions = range(2, recorded.write({b"later": b""}) + 1)
-    return [await recorded.save_segment(replay.store, revision, revision, mark=revision) for revision in revisions]
-
-
-@pytest.mark.parametrize("fault", ["pruned", "deleted", "damaged"])
-async def test_base_without_marks_is_not_continued_unless_it_can_be_compared(replay: Replay, fault: str) -> None:
-    own, recorded = map(history_with_heartbeats, DIFFERENT_WRITES["other key"])
-    names = await record_after_base_without_marks(replay, own, recorded)
-    if fault == "damaged":
-        await replay.store.put(names[1], b"damaged")
-    else:
-        await replay.store.delete(*(names[:4] if fault == "pruned" else names[1:2]))
-    message = await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
-    assert "Name another backup" in message
-    assert message.endswith("point is backup base itself, at revision 6.")
-
-
-@pytest.mark.parametrize("is_same_history", [False, True])
-async def test_repeated_mark_stands_only_for_its_first_segment(replay: Replay, is_same_history: bool) -> None:
-    writes, other_writes = DIFFERENT_WRITES["other deletion"]
-    own, recorded = map(history_with_heartbeats, (writes, writes if is_same_history else other_writes))
-    await own.save_base(replay.store, recorder_mark(2), safety_snapshot=True)
-    revisions = range(2, recorded.write({b"later": b""}) + 1)
-    names = [await recorded.save_segment(replay.store, revision, revision, mark=2) for revision in revisions]
-    if is_same_history:
-        assert (await replay.fetch(7))["revision"] == 7
-    else:
-        await replay.store.put(names[1], b"damaged")
-        await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
-
-
-async def test_repeated_mark_does_not_cover_a_gap(replay: Replay) -> None:
-    own, recorded = map(history_with_heartbeats, DIFFERENT_WRITES["other deletion"])
-    await own.save_base(replay.store, recorder_mark(2), safety_snapshot=True)
-    await recorded.save_segment(replay.store, 2, 2, mark=2)
-    await recorded.save_segment(replay.store, 7, recorded.write({b"later": b""}), mark=2)
-    await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
-
-
-@pytest.mark.parametrize(("seconds", "is_replayed"), [(-10, False), (0, True), (10, False)])
-async def test_base_without_marks_needs_no_earlier_segment_if_the_recorder_was_connected(
-    replay: Replay, seconds: int, is_replayed: bool
-) -> None:
-    history = history_with_heartbeats([{b"key": b""}])
-    age = datetime.now(UTC) - from_milliseconds(arrival_ms(history.revision + seconds))
-    await history.save_base(replay.store, recorder_mark(2), safety_snapshot=True, age=age)
-    await history.save_segment(replay.store, 5, history.write({b"later": b""}), mark=3)
-    if is_replayed:
-        assert (await replay.fetch(7))["revision"] == 7
-    else:
-        await replay.refusal(7, ErrorCode.TARGET_NOT_RESTORABLE)
-
-
-async def test_pruning_keeps_the_segments_that_lead_up_to_a_base_without_marks(replay: Replay) -> None:
-    history = history_with_heartbeats([{b"key": b""}])
-    base = await history.save_base(replay.store, recorder_mark(3), safety_snapshot=True)
-    for revision in range(2, history.write({b"later": b""}) + 1):
-        await history.save_segment(replay.store, revision, revision, mark=revision, is_timed=revision <= 3)
-    await prune(PruneTask(schedule="auto", timeline=TIMELINE, revision=6), replay.store)
-    recording = await read_recording(replay.store, "auto")
-    assert (recording.spans[0].first_revision, Base.of(base).reach(recording)) == (3, 7)
-    assert (await replay.fetch(7))["revision"] == 7
-
-
-async def test_comparison_of_a_base_without_marks_is_retried_after_an_error_of_the_store(replay: Replay) -> None:
-    replay.store = store = ArchivingStore(replay.folder / "store")
-    own, recorded = (history_with_heartbeats([{b"key": b""}]) for _ in range(2))
-    names = await record_after_base_without_marks(replay, own, recorded)
-    store.archived = names[1]
-    await replay.refusal(7, ErrorCode.STORE_ERROR)
-
-
-@pytest.mark.parametrize("mark", [2, 4, 6])
-async def test_base_without_marks_needs_only_the_segments_since_the_recorders_mark(replay: Replay, mark: int) -> None:
-    own, recorded = (history_with_heartbeats([{b"key": b""}]) for _ in range(2))
-    names = await record_after_base_without_marks(replay, own, recorded, mark)
-    for name in names[: mark - 2]:
-        await replay.store.delete(name)
-    await recorded.save_segment(replay.store, 5, 7, schedule="other", recipients=(RECIPIENT,), mark=9)
-    assert (await replay.fetch(7))["keys"] == len(recorded.keys)
 
 
 def test_checksum_is_the_one_that_stored_origins_have() -> None:
@@ -543,40 +428,12 @@ async def test_base_is_joined_with_its_own_history(replay: Replay, seed: int) ->
     assert (await replay.buckets(last))[b"key"] == history.entries(last, compaction=last)
 
 
-@pytest.mark.parametrize("fault", ["deleted", "damaged", "encrypted", "unreadable"])
-async def test_unusable_segment_before_the_base_prevents_no_replay(replay: Replay, fault: str) -> None:
-    history = replay.history
-    await replay.record(in_base=15)
-    await history.save_segment(replay.store, 2, 6)
-    await history.save_segment(replay.store, 12, 16)
-    name = await history.save_segment(replay.store, 7, 11, recipients=(RECIPIENT,) if fault == "encrypted" else ())
-    if fault == "deleted":
-        await replay.store.delete(name)
-    elif fault == "damaged":
-        await replay.store.put(name, b"damaged")
-    elif fault == "unreadable":
-        replay.store = ArchivingStore(replay.folder / "store")
-        replay.store.archived = name
-    assert (await replay.buckets(31))[b"key"] == history.entries(31, compaction=31)
-
-
 async def test_lost_segments_before_a_gap_prevent_no_replay(replay: Replay) -> None:
     own, lost = map(history_with_heartbeats, DIFFERENT_WRITES["other key"])
     await lost.save_segment(replay.store, 2, 3)
     await own.save_base(replay.store)
     await own.save_segment(replay.store, 5, own.write({b"later": b""}))
     assert (await replay.fetch(own.revision))["keys"] == len(own.keys)
-
-
-async def test_segments_that_precede_the_mark_in_the_base_are_not_read(replay: Replay) -> None:
-    history, store = replay.history, CountingStore(replay.folder / "store")
-    await replay.record(in_base=15, buckets=recorder_mark(16))
-    await fetch(store, BASE, replay.path, target=MergeTarget(revision=17))
-    reads, store.reads = store.reads, 0
-    for revision in range(2, 17):
-        await history.save_segment(replay.store, revision, revision, mark=revision)
-    await fetch(store, BASE, replay.path, target=MergeTarget(revision=17))
-    assert store.reads == reads + 1
 
 
 @pytest.mark.parametrize("length", [1, 2, 5])
@@ -609,6 +466,25 @@ async def test_segment_that_only_repeats_revisions_needs_no_key(replay: Replay) 
     for first in (8, 19):
         await replay.history.save_segment(replay.store, first, first + 2, schedule="other", recipients=(RECIPIENT,))
     assert (await replay.fetch(21))["revision"] == 21
+
+
+@pytest.mark.parametrize(("time_revision", "expected"), [(6, 6), (8, 8), (12, 10)])
+async def test_time_in_an_interruption_gives_the_last_revision_that_had_arrived(
+    replay: Replay, time_revision: int, expected: int
+) -> None:
+    history = replay.history
+    base = await history.save_base(replay.store)
+    history.write_randomly(random.Random(0), 20)
+    await history.save_segment(replay.store, 2, 5)
+    for first, last in ((6, 7), (8, 10)):
+        await history.save_segment(replay.store, first, last, is_timed=False)
+    resumed = Span(
+        timeline=TIMELINE, first_revision=11, last_revision=10, since_ms=arrival_ms(15), until_ms=arrival_ms(15)
+    )
+    segment, content = SegmentEncoder(()).finish(resumed)
+    await replay.store.put(stored_name("auto", segment.name), content)
+    result = await locate(replay.store, base, time=from_milliseconds(arrival_ms(time_revision)), revision=None)
+    assert result == (expected, from_milliseconds(arrival_ms(5)))
 
 
 async def test_point_is_located_in_the_segment_that_needs_no_key(replay: Replay) -> None:

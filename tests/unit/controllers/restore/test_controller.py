@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 import pytest
@@ -17,7 +17,6 @@ from etcd_operator.runtime.controller import Key, Result
 from support.fakes.api import Api
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
-from support.helpers import agent_error, agent_result, status_with_sidecar
 from support.restores import REQUEST_ID, manifest
 
 API_VERSION = "externaletcd.io/v1alpha1"
@@ -33,8 +32,6 @@ class World(Api):
         super().__init__()
         #: Number of status writes after which the operator crashes. 0 means never.
         self.crashes_after = 0
-        #: The termination message of a pod that announces a restore. With None, the pod hangs.
-        self.announcer_report: Manifest | None = agent_result({})
         condition = {"type": "Available", "status": "True", "reason": "R", "message": "m"}
         condition["lastTransitionTime"] = self.now
         bootstrap = {"clusterID": "c1", "id": "i"}
@@ -70,11 +67,6 @@ class World(Api):
             if result.requeue_after == 0.0:
                 result = asyncio.run(self.controller.reconcile(Key("EtcdRestore", "ns", name), changed=True))
         assert result.requeue_after != 0.0, "the controller keeps requeueing"
-        pods = [raw for (kind, _, _), raw in self.objects.items() if kind == "Pod" and "status" not in raw]
-        for pod in pods:
-            if "announce" in pod["spec"]["containers"][0]["command"]:
-                self.change("Pod", pod["metadata"]["name"], {"status": status_with_sidecar(pod, self.announcer_report)})
-                return self.settle(name)
         return result
 
     async def apply_status(self, manifest: Manifest) -> Manifest:
@@ -134,68 +126,8 @@ def test_restore_passes_through_all_states(world: World) -> None:
     assert kept in world.status()["conditions"][0]["message"]
     assert world.named("EtcdRestore", "back")["metadata"]["finalizers"] == []
     assert [event.split(":")[0] for event in world.events] == [
-        *("BackupSelected", "Snapshotting", "Announcing", "Restoring", "Staging", "Stopping", "Starting", "Completed")
+        *("BackupSelected", "Snapshotting", "Restoring", "Staging", "Stopping", "Starting", "Completed")
     ]
-
-
-def test_hanging_announcement_is_explained_and_expires(world: World) -> None:
-    world.announcer_report = None
-    world.run_until_requested()
-    assert "To continue" not in world.status()["message"]
-    world.now = (datetime.fromisoformat(world.now) + timedelta(minutes=1)).isoformat()
-    world.settle()
-    assert "set spec.safetySnapshot to false" in world.status()["message"]
-    assert world.request() is None
-    world.now = (datetime.fromisoformat(world.now) + timedelta(hours=1)).isoformat()
-    world.settle()
-    assert world.status()["phase"] == "Failed"
-    assert not {"Pod", "NetworkPolicy"} & {kind for kind, _, _ in world.objects}
-
-
-def add_schedule(world: World, name: str = "s", **fields: Any) -> None:
-    spec = {"clusterRef": {"name": "a"}, "schedule": "0 * * * *", "store": {"s3": {"bucket": "other"}}, **fields}
-    world.put({"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": name}, "spec": spec})
-    world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
-
-
-@pytest.mark.parametrize("has_sidecar", [False, True])
-def test_announcement_has_the_settings_of_the_schedule(world: World, has_sidecar: bool) -> None:
-    template: Manifest = {"nodeSelector": {"disk": "backups"}}
-    if has_sidecar:
-        template["containers"] = [{"name": "extra", "image": "extra:1"}]
-    add_schedule(world, helpers={"podTemplate": {"spec": template}})
-    world.announcer_report = None
-    world.settle()
-    (pod,) = (raw for (kind, _, _), raw in world.objects.items() if kind == "Pod")
-    assert pod["spec"]["nodeSelector"]["disk"] == "backups"
-    assert any(kind == "NetworkPolicy" for kind, _, _ in world.objects) != has_sidecar
-
-
-def test_pod_for_a_waived_store_makes_room_for_the_next(world: World) -> None:
-    add_schedule(world)
-    add_schedule(world, "t", store={"s3": {"bucket": "second"}})
-    world.announcer_report = agent_error("The store is down.")
-    world.settle()
-    world.change("EtcdBackupSchedule", "s", {"spec": {"suspend": True}})
-    world.announcer_report = None
-    world.settle()
-    assert "s3://second/" in world.status()["message"]
-    assert [kind for kind, _, _ in world.objects].count("Pod") == 1
-
-
-def test_rejected_announcement_is_waived_by_suspending(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def reject(manifest: Manifest) -> Manifest:
-        raise Forbidden(status=403, reason="Forbidden", message='serviceaccount "backups" not found')
-
-    add_schedule(world)
-    monkeypatch.setattr(world, "create", reject)
-    world.settle()
-    assert "spec.suspend to true in EtcdBackupSchedule s" in world.status()["message"]
-    assert world.request() is None
-    world.change("EtcdBackupSchedule", "s", {"spec": {"suspend": True}})
-    world.settle()
-    assert world.request()
-    assert any("not announced in s3://other/" in event for event in world.events)
 
 
 def test_finished_restore_needs_no_requests_and_never_changes(world: World) -> None:

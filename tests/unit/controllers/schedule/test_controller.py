@@ -65,7 +65,6 @@ class World(Api):
         """Finish all running backups with the given status."""
         reported = {"phase": state, "verified": "Checksum", "clusterID": "e1", "snapshotBytes": 2**20, **status}
         reported.setdefault("internal", {"keyAges": {"keys": status.get("keys", 0), "oldestRevisions": [0]}})
-        reported["internal"] = {"marks": {"found": 1, "left": 1}, **reported["internal"]}
         for (kind, _, name), item in list(self.objects.items()):
             if kind == "EtcdBackup" and not item.get("status"):
                 self.change(kind, name, {"status": reported})

@@ -14,7 +14,6 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.steps import MergePatch
 from support.schedules import NOW, make_backup
@@ -56,7 +55,7 @@ class Timelapse:
     def _take(self, now: datetime, *, is_extra: bool) -> None:
         store, revision = store_identity(self._template.schedule.spec.store), self._revision(now)
         backup = make_backup(now, revision=revision, is_extra=is_extra, store=store, etcd_version="3.6.0")
-        contents = replace(backup.contents, key_ages=KeyAges.of([1]), marks=Marks(found=1, left=1))
+        contents = replace(backup.contents, key_ages=KeyAges.of([1]))
         self.backups.append(replace(backup, contents=contents))
         self.taken += 1
 

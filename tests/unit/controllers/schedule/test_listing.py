@@ -68,7 +68,7 @@ def test_expiry_of_a_missing_backup_deletes_no_file() -> None:
 
 
 def with_history(observed: Observation, cluster_id: str, *, age: timedelta = timedelta()) -> Observation:
-    summary = {"histories": [[cluster_id, 1, 1, "b", 1, 1, False, True, False, False]], "held": [], "omitted": 0}
+    summary = {"histories": [[cluster_id, 1, 1, "b", 1, 1, False, True, False]], "held": [], "omitted": 0}
     return with_recorder(observed, catalog=parse_summary(summary, NOW - age))
 
 

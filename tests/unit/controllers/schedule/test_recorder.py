@@ -25,7 +25,6 @@ from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
@@ -157,9 +156,9 @@ def with_recorder(observed: Observation, **changes: Any) -> Observation:
 
 def recorded(count: int, **spec: Any) -> Observation:
     """Build a schedule that is recording, with bases at the revisions 100, 110 and so on."""
-    ages, marks = KeyAges.of([1], sampled=False), Marks(found=1, left=1, has_recording=True)
+    ages = KeyAges.of([1], sampled=False)
     backups = [
-        replace(backup, revision=100 + 10 * index, contents=replace(backup.contents, key_ages=ages, marks=marks))
+        replace(backup, revision=100 + 10 * index, contents=replace(backup.contents, key_ages=ages))
         for index, backup in enumerate(backup_series(count, last=NOW - timedelta(minutes=10), etcd_version="3.6.0"))
     ]
     observed = patched(recording_until(150, *backups), spec=spec)
@@ -295,17 +294,6 @@ def test_segments_are_pruned_only_up_to_the_oldest_remaining_base() -> None:
     accepted = with_backup(observed, 1, contents=replace(observed.backups[1].contents, is_accepted=True))
     assert pruned_before(accepted, 0) == ["110"]
     assert pruned_before(with_backup(accepted, 0, has_released_segments=True), 2) == [None]
-
-
-def test_extra_base_follows_a_base_without_marks_from_before_the_recording() -> None:
-    observed = recorded(1)
-    recording = observed.recorder.recording
-    assert recording is not None
-    late = Recording(spans=tuple(replace(span, since_ms=span.until_ms - 1000) for span in recording.spans))
-    observed = with_recorder(observed, recording=late)
-    assert not find_extra_base(observed)
-    observed = with_backup(observed, 0, contents=replace(observed.backups[0].contents, marks=None))
-    assert (bool(find_extra_base(observed)), restore_windows(observed)) == (True, ())
 
 
 @pytest.mark.parametrize(

@@ -1,28 +1,19 @@
 """When a later backup may take the place of an earlier one."""
 
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.succession import (
-    Contents,
-    Succession,
-    compare_backups,
-    find_lost_marks,
-    restorable_series,
-)
-from etcd_operator.core.etcd.marks import Marks, next_mark
-
-KEY_MARK = next_mark(0, 1_800_000_000, is_key=True)
+from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, restorable_series
 
 
 def contents(revision: int, keys: int = 100, **changes: Any) -> Contents:
     ages = KeyAges.of([1] * keys, sampled=False)
-    backup = Contents(name=f"b{revision}", cluster_id="e1", keys=keys, revision=revision, key_ages=ages)
-    return replace(backup, **{"marks": Marks(found=1, left=1), **changes})
+    return replace(
+        Contents(name=f"b{revision}", cluster_id="e1", keys=keys, revision=revision, key_ages=ages), **changes
+    )
 
 
 @pytest.mark.parametrize(
@@ -99,42 +90,3 @@ def test_backup_without_a_count_of_its_leases_is_compared_by_all_its_keys(keys: 
 
 def test_unrelated_backup_with_only_events_is_not_held() -> None:
     assert not compare_backups([replace(with_events(1, 0, 500), cluster_id="e0"), contents(2)]).held
-
-
-def marked(revision: int, minutes: tuple[int, int], *, expected: int = 0, found: int, left: int) -> Contents:
-    started_at, completed_at = (datetime(2026, 1, 1, tzinfo=UTC) + timedelta(minutes=minute) for minute in minutes)
-    marks = Marks(expected=expected, found=found, left=left)
-    return contents(revision, started_at=started_at, completed_at=completed_at, marks=marks)
-
-
-@pytest.mark.parametrize(("found", "lost"), [(30, []), (20, [200]), (10, [200, 100])])
-def test_overlapping_backups_can_leave_their_marks_in_either_order(found: int, lost: list[int]) -> None:
-    slow, fast = marked(200, (35, 36), found=20, left=30), marked(100, (30, 31), found=10, left=20)
-    later = marked(300, (60, 61), expected=20, found=found, left=0)
-    assert [item.revision for item in find_lost_marks([slow, fast, later], [])] == lost
-
-
-@pytest.mark.parametrize(
-    ("found", "created_at_revision", "lost"),
-    [(0, 250, []), (0, 150, [200]), (KEY_MARK - 1, 250, [200])],
-    ids=["all keys deleted", "older keys remain", "older key mark"],
-)
-def test_mark_that_was_deleted_with_all_keys_shows_no_rollback(
-    found: int, created_at_revision: int, lost: list[int]
-) -> None:
-    earlier = marked(200, (30, 31), found=0, left=KEY_MARK)
-    later = marked(300, (60, 61), expected=KEY_MARK, found=found, left=0)
-    later = replace(later, key_ages=KeyAges.of([created_at_revision] * 100))
-    assert [item.revision for item in find_lost_marks([earlier, later], [])] == lost
-    assert lost or compare_backups([earlier, later]).held == (earlier,)
-
-
-def test_missing_key_mark_counts_if_all_keys_have_leases() -> None:
-    earlier = replace(marked(200, (30, 31), found=0, left=KEY_MARK), key_ages=KeyAges.of([]))
-    later = replace(marked(300, (60, 61), expected=KEY_MARK, found=0, left=0), key_ages=KeyAges.of([]))
-    assert [item.revision for item in find_lost_marks([earlier, later], [])] == [200]
-
-
-def test_missing_mark_counts_although_the_clock_was_set_back() -> None:
-    first, second = marked(200, (30, 31), found=10, left=20), marked(300, (5, 6), expected=20, found=10, left=0)
-    assert [item.revision for item in find_lost_marks([first, second], [])] == [200]

@@ -2,24 +2,22 @@
 
 import re
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from etcd_operator.core.backup.announcement import Announcement
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.restore_history import cluster_id_before_restore, with_site
+from etcd_operator.core.backup.restore_history import with_site
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.segments import HistoryMarker
 from etcd_operator.core.continuous.windows import Target
-from etcd_operator.core.etcd.marks import Marks
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, parse_result
 from etcd_operator.core.kube.timestamps import timestamp
 from support.catalogs import (
     accepted,
-    announced,
     at,
     backup,
     catalog,
@@ -95,7 +93,7 @@ def test_backup_that_is_not_meant_to_be_restored_is_not_the_latest(fields: dict[
 
 
 def test_safety_snapshot_of_a_restore_that_did_not_run_has_the_latest_writes() -> None:
-    result = select(catalog(*PRODUCTION, backup("a1", 95, 310, safety_snapshot=True)), query(), NOW)
+    result = select(catalog(*PRODUCTION, backup("a1", 95, 310, safety_snapshot=True)), query("a1"), NOW)
     assert isinstance(result, Point)
     assert (result.revision, "safety snapshot" in result.note) == (310, True)
     wiped = backup("a1", 95, 310, safety_snapshot=True, keys=3)
@@ -130,7 +128,7 @@ def without_manifest(minute: int) -> StoredBackup:
 
 def test_later_safety_snapshot_has_the_writes_of_a_backup_without_a_manifest() -> None:
     stored = catalog(PRODUCTION[0], without_manifest(60), backup("a1", 70, 210, safety_snapshot=True))
-    assert point(stored) == (name_at(70), 210)
+    assert point(stored, query("a1")) == (name_at(70), 210)
 
 
 def test_lost_manifest_of_a_parent_matters_unless_the_child_started_before_it() -> None:
@@ -412,157 +410,63 @@ def test_unrelated_cluster_with_the_same_revisions_does_not_hide_a_route() -> No
 
 # --- A restore that no backup has followed
 
-
-@pytest.mark.parametrize("was_recovered", [False, True])
-def test_planned_rollback_offers_the_data_that_the_restore_replaced(was_recovered: bool) -> None:
-    history = forked("a1", 200, "c1", 95, replaced="a1")
-    restored = backup("c1", 96, 9000, history=history)
-    if was_recovered:
-        history += forked("c1", None, "c2", 97, replaced="c1")
-    last_id = "c2" if was_recovered else "c1"
-    rollback = announced(last_id, 98, is_rollback=True, source=cluster_id_before_restore(last_id, history))
-    snapshot = backup(last_id, 98, 9900, history=history, safety_snapshot=True)
-    assert candidates(catalog(*PRODUCTION, restored, snapshot, rollback)) == [(name_at(60), 300), (name_at(98), 9900)]
-
-
-def test_rollback_leads_to_the_last_of_several_replaced_timelines() -> None:
-    history = forked("a1", 200, "f1", 95, replaced="a1") + forked("a1", None, "b1", 96, replaced="f1")
-    assert cluster_id_before_restore("c1", history + forked("a1", 100, "c1", 97, replaced="b1")) == "b1"
-
-
-def test_writes_after_a_rollback_without_a_snapshot_hide_no_candidate() -> None:
-    restored = backup("c1", 96, 9000, history=forked("a1", 200, "c1", 95, replaced="a1"))
-    rollback = announced("c1", 98, is_rollback=True, source="a1")
-    stored = catalog(*PRODUCTION, restored, rollback, segments("c2", 9901, 9905, 100, 101))
-    assert candidates(stored) == [(name_at(60), 300), (name_at(96), 9000)]
-
-
-def safety_snapshot(source: str = name_at(0), revision: int = 150) -> tuple[StoredBackup, Announcement]:
-    return backup("a1", 90, 300, safety_snapshot=True), announced(source=source, revision=revision)
-
-
-def test_restore_of_the_latest_point_does_not_hide_an_earlier_import() -> None:
-    later = announced("c1", 95, source=name_at(60), revision=300)
-    assert "A restore began" in refusal(catalog(*PRODUCTION, announced(), later)).message
-
-
-def test_restore_into_a_cluster_that_was_created_again_needs_a_choice() -> None:
-    stored = catalog(*PRODUCTION, announced("e1", 95, source=name_at(0)))
-    assert candidates(stored) == [(name_at(0), 100), (name_at(60), 300)]
-    assert "If only a drill was restored" in refusal(stored).message
-    assert point(stored, query("e1")) == (name_at(60), 300)  # That cluster has not switched.
-
-
-@pytest.mark.parametrize("announcement", [announced("d1", 80), announced("d1", 95, "ns/copy")], ids=["drill", "copy"])
-def test_restore_of_another_cluster_needs_no_choice(announcement: Announcement) -> None:
-    assert point(catalog(*PRODUCTION, announcement)) == (name_at(60), 300)
-
-
-@pytest.mark.parametrize(
-    "obstacle", [backup("e1", 200, 50), segments("a1", 305, 310, 91, 92)], ids=["another history", "gap"]
-)
-def test_other_refusal_does_not_hide_an_announced_restore(obstacle: Any) -> None:
-    stored = catalog(*PRODUCTION, announced(source=name_at(0)), obstacle)
-    assert candidates(stored)[:2] == [(name_at(0), 100), (name_at(60), 300)]
-    assert refusal(stored).message.count("a restore may have replaced") == 1
-
-
-def test_empty_backup_is_not_the_only_advice_after_a_migration() -> None:
-    fork = markers(forked("f1", 50, "c1", 95, replaced="a1"))
-    stored = catalog(backup("a1", 0, 1, keys=0), announced(), *fork, segments("c1", 51, 60, 96, 97))
-    assert "Use its source" in refusal(stored).message
-
-
-def test_completed_restore_says_nothing_about_an_older_history() -> None:
-    restored = backup("c1", 220, 9000, history=forked("e1", 50, "c1", 215, replaced="e1"))
-    stored = catalog(*PRODUCTION, backup("e1", 200, 50), announced("e1", 210, source=name_at(200)), restored)
-    assert candidates(stored) == [(name_at(60), 300), (name_at(220), 9000)]
-    assert "may have replaced" not in refusal(stored).message
-
-
-@pytest.mark.parametrize("cluster_id", ["e1", "f1"], ids=["stored", "unknown"])
-def test_announced_source_displaces_no_history(cluster_id: str) -> None:
-    stored = catalog(*PRODUCTION, *DRILL, backup("e1", 200, 50), announced(cluster_id, 210, source=name_at(0)))
-    assert candidates(stored) == [(name_at(61), 9100), (name_at(60), 300), (name_at(200), 50)]
-
-
-def test_import_into_a_renamed_cluster_needs_a_choice() -> None:
-    assert candidates(catalog(*PRODUCTION, announced("b1", 95, "ns/b")), query(key="ns/b")) == [(name_at(60), 300)]
-
-
-def test_backup_from_a_node_whose_clock_is_behind_shows_the_outcome() -> None:
-    restored = backup("c1", 85, 9000, history=forked("a1", 150, "c1", 92, replaced="a1"))
-    assert point(catalog(*PRODUCTION, announced(), restored)) == (name_at(85), 9000)
-
-
-def test_longest_announcement_fits_on_a_volume() -> None:
-    announcement = replace(announced("f" * 16, is_rollback=True, revision=2**63 - 1), request="r" * 51)
-    for length in (80, 253):
-        name = replace(announcement, source="b" * length).name
-        assert Announcement.parse(name)
-        assert len(f"..{name}.01234567.partial") <= 255
+SAFETY_SNAPSHOT = backup("a1", 90, 300, safety_snapshot=True)
 
 
 @pytest.mark.parametrize("cluster_id", ["", "e1"], ids=["lost", "created again"])
 @pytest.mark.parametrize(
-    ("during_staging", "latest"),
-    [([], (90, 300)), ([segments("a1", 301, 310, 90, 121)], (90, 310)), ([backup("a1", 95, 310)], (95, 310))],
-    ids=["nothing", "writes", "backup"],
+    ("during_staging", "revision"), [([], 300), ([segments("a1", 301, 310, 90, 119)], 310)], ids=["idle", "writes"]
 )
 def test_data_that_a_restore_may_have_replaced_needs_a_choice(
-    cluster_id: str, during_staging: list[Any], latest: tuple[int, int]
+    cluster_id: str, during_staging: list[Any], revision: int
 ) -> None:
-    stored = catalog(*PRODUCTION, *safety_snapshot(), *during_staging)
-    assert candidates(stored, query(cluster_id)) == [(name_at(0), 150), (name_at(latest[0]), latest[1])]
+    stored = catalog(*PRODUCTION, SAFETY_SNAPSHOT, *during_staging)
+    assert [candidate[1] for candidate in candidates(stored, query(cluster_id))] == [revision]
+    assert f"safety snapshot {name_at(90)}" in refusal(stored, query(cluster_id)).message
+
+
+def test_data_that_a_rollback_may_have_replaced_needs_a_choice() -> None:
+    snapshot = backup("c1", 98, 9900, history=forked("a1", 200, "c1", 95, replaced="a1"), safety_snapshot=True)
+    assert candidates(catalog(*PRODUCTION, snapshot)) == [(name_at(98), 9900)]
+
+
+def test_safety_snapshot_of_a_key_restore_needs_no_choice() -> None:
+    assert SAFETY_SNAPSHOT.manifest is not None
+    name = "undelete-old-keys-0a1b2c"
+    snapshot = replace(SAFETY_SNAPSHOT, name=name, manifest=replace(SAFETY_SNAPSHOT.manifest, name=name))
+    assert point(catalog(*PRODUCTION, snapshot))[1] == 300
 
 
 def test_writes_without_a_base_hide_no_other_candidate() -> None:
     recorded = segments("c1", 9001, 9005, 100, 101)
-    assert candidates(catalog(*PRODUCTION, *safety_snapshot(), recorded)) == [(name_at(0), 150), (name_at(90), 300)]
+    assert candidates(catalog(*PRODUCTION, SAFETY_SNAPSHOT, recorded)) == [(name_at(90), 300)]
     assert candidates(catalog(*WIPED, recorded)) == [(name_at(0), 100), (name_at(60), 200)]
-    only_snapshot = catalog(*safety_snapshot(), recorded)
+    only_snapshot = catalog(SAFETY_SNAPSHOT, recorded)
     assert candidates(only_snapshot) == [(name_at(90), 300)]
     assert "writes of cluster ID c1" in refusal(only_snapshot).message
 
 
-def test_time_of_a_restore_in_the_middle_of_the_recording_is_not_given_as_exact() -> None:
-    message = refusal(catalog(*PRODUCTION, *safety_snapshot())).message
-    assert re.findall(r"until (at least )?20", message) == ["at least ", ""]
-
-
 def test_safety_snapshot_among_several_histories_is_labeled() -> None:
-    assert refusal(catalog(*PRODUCTION, *safety_snapshot(), *DRILL)).message.count("safety snapshot") == 1
+    assert refusal(catalog(*PRODUCTION, SAFETY_SNAPSHOT, *DRILL)).message.count("safety snapshot") == 1
 
 
-def test_restore_of_a_named_backup_is_offered_again() -> None:
-    assert candidates(catalog(*PRODUCTION, *safety_snapshot(name_at(0), 0)))[0] == (name_at(0), 100)
-
-
-def test_restore_with_an_unknown_source_hides_no_held_backup() -> None:
-    stored = catalog(*PRODUCTION, *safety_snapshot("", 0), backup("a1", 95, 310, keys=3))
-    assert candidates(stored) == [(name_at(60), 200), (name_at(95), 310)]
-
-
-def test_data_that_an_import_may_have_replaced_needs_a_choice() -> None:
-    assert candidates(catalog(*PRODUCTION, *safety_snapshot("", 0))) == [(name_at(90), 300)]
+def test_safety_snapshot_hides_no_held_backup() -> None:
+    stored = catalog(*PRODUCTION, backup("a1", 90, 300, keys=3, safety_snapshot=True))
+    assert candidates(stored) == [(name_at(60), 200), (name_at(90), 300)]
 
 
 @pytest.mark.parametrize(
     ("later", "cluster_id"),
     [
-        (backup("a1", 95, 310), "a1"),
-        (backup("a1", 95, 310, history=("back-0123abcd/abandoned",)), ""),
+        (segments("a1", 301, 310, 90, 95), "a1"),
         (segments("a1", 301, 310, 90, 126), ""),
+        (backup("a1", 95, 310), ""),
         (backup("c1", 95, 310, history=forked("a1", 150, "c1", 92, replaced="a1")), ""),
     ],
-    ids=["cluster exists", "failed", "expired", "completed"],
+    ids=["cluster exists", "canceled", "failed", "completed"],
 )
 def test_restore_with_a_known_outcome_needs_no_choice(later: Any, cluster_id: str) -> None:
-    assert point(catalog(*PRODUCTION, *safety_snapshot(), later), query(cluster_id))[1] == 310
-
-
-def test_restore_that_changed_nothing_needs_no_choice() -> None:
-    assert point(catalog(*PRODUCTION, *safety_snapshot(name_at(60), 300)))[1] == 300
+    assert point(catalog(*PRODUCTION, SAFETY_SNAPSHOT, later), query(cluster_id))[1] == 310
 
 
 # --- Forks
@@ -806,36 +710,6 @@ def test_choice_that_is_applied_again_does_not_cover_what_followed_it() -> None:
     assert point(catalog(*PRODUCTION, *DRILL, first, again), query("c2", accepted("c2", 200))) == (name_at(200), 9900)
 
 
-@pytest.mark.parametrize(("later_source", "expected"), [("", [10, 30]), (name_at(20), [20, 10, 30])])
-def test_later_announcement_does_not_hide_an_earlier_source(later_source: str, expected: list[int]) -> None:
-    backups = (backup("a1", minute, minute) for minute in (10, 20, 30))
-    stored = catalog(*backups, announced("a1", 40, source=name_at(10)), announced("0", 50, source=later_source))
-    assert [revision for _, revision in candidates(stored)] == expected
-    assert "drill" not in refusal(stored).message
-
-
-def test_earlier_sources_hide_no_held_backup_and_are_counted() -> None:
-    backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("a1", 30, 30), backup("a1", 35, 35, keys=3))
-    restores = (announced("a1", 40, source=name_at(10)), announced("a1", 45, source=name_at(20)), announced("0", 50))
-    stored = catalog(*backups, *restores)
-    assert [revision for _, revision in candidates(stored)] == [30, 20, 35]
-    assert "To see 1 more" in refusal(stored).message
-
-
-def test_later_announcement_does_not_hide_an_earlier_source_beside_another_history() -> None:
-    backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("b1", 30, 30))
-    stored = catalog(*backups, announced("a1", 40, source=name_at(10)), announced("a1", 50))
-    assert [revision for _, revision in candidates(stored)] == [10, 20, 30]
-
-
-def test_refusal_fills_its_room_with_announced_sources_and_counts_the_rest() -> None:
-    backups = (backup("a1", 10, 10), backup("a1", 20, 20), backup("b1", 30, 30), backup("b1", 40, 40))
-    stored = catalog(*backups, announced("a1", source=name_at(10)), announced("b1", source=name_at(30)))
-    assert [revision for _, revision in candidates(stored)] == [20, 30, 40]
-    assert "1 more" in refusal(stored).message
-    assert [revision for _, revision in candidates(catalog(*backups, announced("a1", source=name_at(40))))] == [20, 40]
-
-
 def test_restore_of_an_own_backup_is_no_choice_between_histories() -> None:
     restored = backup("d2", 100, 9500, history=forked("d1", 9000, "d2", 96, replaced="d1"))
     assert len(candidates(catalog(*PRODUCTION, *DRILL, restored))) == 2
@@ -939,31 +813,10 @@ def test_keys_that_arrive_while_the_first_backup_runs_are_no_loss(keys: int) -> 
     assert point(catalog(first, backup("a1", 1, 201, keys=200, key_ages=ages))) == (name_at(1), 201)
 
 
-@pytest.mark.parametrize(("recorded_since", "base"), [(50, 60), (70, 0)])
-def test_latest_point_starts_from_an_earlier_base_if_the_last_one_cannot_be_compared(
-    recorded_since: int, base: int
-) -> None:
-    marked = backup("a1", 0, 100, marks=Marks(found=1, left=2, has_recording=True))
-    without_quorum = backup("a1", 60, 200, confirmed=False)
-    stored = catalog(marked, without_quorum, segments("a1", 101, 300, recorded_since, 90))
-    assert point(stored) == (name_at(base), 300)
-
-
-def test_latest_point_does_not_pass_a_base_with_writes_that_were_recorded_before_it() -> None:
-    """The volumes may have been rolled back. Only a replay from the last base can show that."""
-    marked = backup("a1", 0, 100, marks=Marks(found=1, left=2, has_recording=True))
-    caught_up = replace(segments("a1", 101, 250, 0, 0), since_ms=0, until_ms=0)
-    stored = catalog(marked, backup("a1", 60, 200), caught_up, segments("a1", 251, 300, 20, 50))
-    assert point(stored) == (name_at(60), 300)
-
-
-def test_latest_point_crosses_the_fork_if_the_only_later_base_cannot_be_compared() -> None:
-    history = (*forked("a1", 100, "c1", 30), *started("c1", 100, 1000))
-    child = (backup("c1", 31, 1010, history=history), segments("c1", 1001, 1100, 40, 50))
-    assert point(catalog(backup("a1", 0, 100), *child, *markers(history))) == (name_at(0), 1100)
-
-
-def test_refusal_names_a_base_that_cannot_be_compared() -> None:
-    result = select(catalog(backup("a1", 60, 200), segments("a1", 201, 300, 70, 90)), query(), NOW)
-    assert isinstance(result, Failed)
-    assert f"backup {name_at(60)} cannot be compared" in result.message
+@pytest.mark.parametrize(("seconds", "note"), [(0, ""), (4, "Up to 4 s of earlier writes"), (9, "")])
+def test_time_in_a_short_interruption_says_how_much_may_be_missing(seconds: int, note: str) -> None:
+    before, after = segments("a1", 101, 200, 0, 30), segments("a1", 201, 300, 30, 40)
+    stored = catalog(backup("a1", 0, 100), before, replace(after, since_ms=after.since_ms + 9000))
+    result = select(stored, query(target=Target(time=at(30) + timedelta(seconds=seconds))), NOW)
+    assert isinstance(result, Point)
+    assert (note in result.note, bool(result.note)) == (True, bool(note))

@@ -115,20 +115,18 @@ def test_summary_has_the_backups_that_select_holds(history: tuple[str, ...], nam
 @pytest.mark.parametrize(
     "row",
     [
-        ["e1; rm", 1, 1, "b", 1, 1, False, True, False, False],
-        ["e1", 1, 1, "b` and `rm", 1, 1, False, True, False, False],
-        ["e1", 1, 1, "b\n", 1, 1, False, True, False, False],
-        ["e1", 10**20, 1, "b", 1, 1, False, True, False, False],
-        ["e1", 1, 1, "b", 2**63, 1, False, True, False, False],
+        ["e1; rm", 1, 1, "b", 1, 1, False, True, False],
+        ["e1", 1, 1, "b` and `rm", 1, 1, False, True, False],
+        ["e1", 1, 1, "b\n", 1, 1, False, True, False],
+        ["e1", 10**20, 1, "b", 1, 1, False, True, False],
+        ["e1", 1, 1, "b", 2**63, 1, False, True, False],
         ["e1"],
         None,
     ],
     ids=repr,
 )
 def test_invalid_summary_is_ignored(row: Any) -> None:
-    assert parse_summary(
-        {"histories": [["e1", 1, 1, "b", 1, 1, False, True, False, False]], "held": [], "omitted": 0}, START
-    )
+    assert parse_summary({"histories": [["e1", 1, 1, "b", 1, 1, False, True, False]], "held": [], "omitted": 0}, START)
     assert parse_summary({"histories": [row], "held": [], "omitted": 0}, START) is None
 
 

@@ -44,19 +44,6 @@ def base(revision: int, seconds: int, latest: int = 0, timeline: str = "ns.a") -
     )
 
 
-@pytest.mark.parametrize(
-    ("earlier", "reach"),
-    [([], 10), ([span(2, 8, 0, 50)], 10), ([span(2, 10, 0, 50)], 20), ([span(2, 5, 0, 50), span(6, 10)], 20)],
-    ids=["new recording", "gap", "pause", "caught up"],
-)
-def test_base_without_marks_is_continued_only_by_an_earlier_recording(earlier: list[Span], reach: int) -> None:
-    stored = recording(*earlier, span(11, 20, 200, 300))
-    assert (base(10, 100).reach(stored), replace(base(10, 100), has_conclusive_marks=False).reach(stored)) == (
-        20,
-        reach,
-    )
-
-
 def periods(bases: list[Base], stored: Recording) -> list[tuple[float, float]]:
     windows = find_windows(bases, stored)
     return [((window.start - START).total_seconds(), (window.end - START).total_seconds()) for window in windows]
@@ -94,10 +81,19 @@ def test_other_files_are_ignored(name: str) -> None:
 
 
 def test_late_revisions_can_be_restored_only_by_number() -> None:
-    bases, stored = [base(5, 2)], recording(span(1, 10, 0, 10.9), span(11, 20), span(21, 30, 40.1, 50))
-    assert periods(bases, stored) == [(2, 10), (41, 50)]
+    bases, stored = [base(5, 2)], recording(span(1, 10, 0, 10.9), span(11, 20), span(21, 30, 41.1, 50))
+    assert periods(bases, stored) == [(2, 10), (42, 50)]
     assert choice(Target(revision=15), bases, stored) == "b5"
-    assert "2026-01-01T00:00:10Z and 2026-01-01T00:00:41Z" in choice(Target(time=at(20)), bases, stored)
+    assert "2026-01-01T00:00:10Z and 2026-01-01T00:00:42Z" in choice(Target(time=at(20)), bases, stored)
+
+
+@pytest.mark.parametrize(
+    ("caught_up", "expected"), [([span(11, 20)], [(2, 50)]), ([span(12, 20)], [(2, 10)])], ids=["complete", "gap"]
+)
+def test_window_continues_across_a_short_interruption_unless_a_revision_is_missing(
+    caught_up: list[Span], expected: list[tuple[int, int]]
+) -> None:
+    assert periods([base(5, 2)], recording(span(1, 10, 0, 10.9), *caught_up, span(21, 30, 19, 50))) == expected
 
 
 def test_gap_needs_a_later_base() -> None:

@@ -10,7 +10,7 @@ COMPACTED = fingerprint_of([], [], 5)
 
 def test_fingerprints_are_those_that_stored_segments_have() -> None:
     assert fingerprint_of([b"first", b"second"], [b"key"], 5) == 5 << 32 | 493157375
-    assert fingerprint_of([], [b"first", b"second"], 5) == 5 << 32 | 493157374
+    assert fingerprint_of([], [b"first", b"second"], 5) == 5 << 32 | 493157375
 
 
 @pytest.mark.parametrize(
@@ -18,8 +18,7 @@ def test_fingerprints_are_those_that_stored_segments_have() -> None:
     [
         (PUT, fingerprint_of([b"other"], [], 5), False),
         (PUT, fingerprint_of([b"key"], [b"deleted"], 5), True),
-        (PUT, DELETION, False),
-        (PUT, COMPACTED, False),
+        (PUT, COMPACTED, True),
         (DELETION, fingerprint_of([], [b"other"], 5), False),
         (DELETION, fingerprint_of([], [b"earlier", b"key"], 5), False),
         (DELETION, COMPACTED, True),

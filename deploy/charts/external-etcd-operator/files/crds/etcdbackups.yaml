@@ -715,28 +715,6 @@ spec:
                           description: For a sample, the number of all keys that have no lease. Omitted if they
                             could not be counted.
                           type: integer
-                    marks:
-                      description: Marks that show whether etcd has lost the writes of an earlier backup. Omitted
-                        if unknown.
-                      type: object
-                      properties:
-                        expected:
-                          description: Mark that etcd had after the schedule's previous backup, or 0 without a schedule.
-                          type: integer
-                        found:
-                          description: Mark that etcd had before this backup, or 0.
-                          type: integer
-                        left:
-                          description: Mark that this backup left, or 0.
-                          type: integer
-                        hasRecording:
-                          description: Whether the store had recorded writes. Omitted if the backup could not compare
-                            their mark with etcd's.
-                          type: boolean
-                    lostRevision:
-                      description: End of the recorded writes, if this backup has found that etcd has lost them.
-                      type: string
-                      maxLength: 512
                     catalog:
                       description: For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted
                         if it could not be listed.
@@ -795,10 +773,6 @@ spec:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
-                              mayBeReplaced:
-                                description: Whether a restore or rollback was announced for this data, and the
-                                  store does not show its outcome.
-                                type: boolean
                               mayBeDrill:
                                 description: Whether its data was recently copied from one Kubernetes cluster to
                                   another, as in a drill or a failover.
@@ -850,10 +824,6 @@ spec:
                               inherited:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
-                                type: boolean
-                              mayBeReplaced:
-                                description: Whether a restore or rollback was announced for this data, and the
-                                  store does not show its outcome.
                                 type: boolean
                               mayBeDrill:
                                 description: Whether its data was recently copied from one Kubernetes cluster to

@@ -533,10 +533,7 @@ spec:
                         ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
-                  description: |-
-                    If true, no new backups start, and no revisions are recorded.
-
-                    A restore is still announced in the store, but continues if that fails.
+                  description: If true, no new backups start, and no revisions are recorded.
                   type: boolean
                   default: false
                 maxBackupAge:
@@ -826,10 +823,6 @@ spec:
                         deleting.
                       type: string
                       maxLength: 512
-                    announcement:
-                      description: File with which that test has told the store about the cluster's spec.bootstrap.from.
-                      type: string
-                      maxLength: 512
                     catalog:
                       description: What that test found in the store. Omitted once a later backup has listed the
                         store.
@@ -888,10 +881,6 @@ spec:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
-                              mayBeReplaced:
-                                description: Whether a restore or rollback was announced for this data, and the
-                                  store does not show its outcome.
-                                type: boolean
                               mayBeDrill:
                                 description: Whether its data was recently copied from one Kubernetes cluster to
                                   another, as in a drill or a failover.
@@ -943,10 +932,6 @@ spec:
                               inherited:
                                 description: Whether the history has stored nothing, so that the point is the one
                                   that it started with.
-                                type: boolean
-                              mayBeReplaced:
-                                description: Whether a restore or rollback was announced for this data, and the
-                                  store does not show its outcome.
                                 type: boolean
                               mayBeDrill:
                                 description: Whether its data was recently copied from one Kubernetes cluster to

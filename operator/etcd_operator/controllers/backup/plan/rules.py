@@ -58,7 +58,6 @@ def _start_job(observed: Observation) -> tuple[Step, ...]:
             image=observed.image,
             history=with_site(observed.history, observed.site, observed.cluster.status.cluster_id),
             expected=observed.expected,
-            last_mark=observed.last_mark,
         )
         message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."
     create = Create(manifest=job, event=Event(type="Normal", reason="Started", message=message))

@@ -1,7 +1,7 @@
 """Compares etcd's revision with those of the cluster's EtcdBackups, to notice a rollback of its volumes.
 
-Such volumes keep the cluster ID. Once clients have written past the last backup's revision, only the marks of
-`core.etcd.marks` show the loss.
+Such volumes keep the cluster ID. Once clients have written past the last backup's revision, only a recorder can
+notice the loss.
 """
 
 import asyncio

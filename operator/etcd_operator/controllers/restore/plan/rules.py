@@ -12,7 +12,6 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
 from etcd_operator.controllers.restore.plan import consent, snapshot
-from etcd_operator.controllers.restore.plan.announcement import announce, describe_skipped_stores
 from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
 from etcd_operator.controllers.restore.state import Observation, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
@@ -167,7 +166,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
     if observed.request and observed.request.rollback:
         return _check_rollback_rejected(observed) or Plan()
     if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
-        return snapshot.ensure_for_rollback(observed) or announce(observed) or _submit_rollback(observed)
+        return snapshot.ensure_for_rollback(observed) or _submit_rollback(observed)
     message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
     return Problem(reason=RestoreReason.CANCELED, message=message)
 
@@ -175,7 +174,7 @@ def _plan_rollback(observed: Observation) -> Outcome:
 def _submit_rollback(observed: Observation) -> Plan:
     request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
     message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
-    return Plan(steps=submit(observed, request, _submission_event(observed, "RollingBack", message)))
+    return Plan(steps=submit(observed, request, _submission_event("RollingBack", message)))
 
 
 def _check_rollback_rejected(observed: Observation) -> Outcome:
@@ -284,13 +283,11 @@ def _submit_request(observed: Observation) -> Outcome:
     message = f"Restoring backup {observed.source.location.stored_name} to EtcdCluster {observed.cluster_name}."
     if observed.restore.spec.safety_snapshot and observed.snapshot is None:
         message += " No safety snapshot was taken, because no member has data."
-    return Plan(steps=submit(observed, request, _submission_event(observed, "Restoring", message)))
+    return Plan(steps=submit(observed, request, _submission_event("Restoring", message)))
 
 
-def _submission_event(observed: Observation, reason: str, message: str) -> Event:
-    skipped = describe_skipped_stores(observed)
-    message = sentences(message, FIRST_BACKUP_WARNING, skipped)
-    return Event(type="Warning" if skipped else "Normal", reason=reason, message=message)
+def _submission_event(reason: str, message: str) -> Event:
+    return Event(type="Normal", reason=reason, message=sentences(message, FIRST_BACKUP_WARNING))
 
 
 _RULES: tuple[Rule, ...] = (
@@ -313,6 +310,5 @@ _RULES: tuple[Rule, ...] = (
     _check_identity,
     _record_source,
     snapshot.ensure_for_restore,
-    announce,
     _submit_request,
 )

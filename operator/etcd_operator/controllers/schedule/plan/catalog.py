@@ -85,12 +85,10 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     query = Query(command=schedule_restore_command(metadata.namespace, cluster, metadata.name))
     if pause.histories:
         amount = "another history" if len(pause.histories) == 1 else "other histories"
-        may_be_replaced = any(head.may_be_replaced for head in pause.histories)
         return sentences(
             f"Retention is paused, because the store has {amount} of EtcdCluster {cluster}. A restore of the latest "
             "data would not return what the cluster has now. If the cluster has lost its data, restore it.",
             "If it is a drill, give it its own prefix or path.",
-            f"First run `{query.command} --latest` to see all candidates." if may_be_replaced else None,
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
         ) + _describe_acceptance(observed, max(head.last_time for head in pause.histories), has_writer=True)
     if any(item.may_be_drill for item in pause.stored):
@@ -105,8 +103,8 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     remedy = "If data was lost, restore a backup by name."
     if lost := _find_loss_after(observed, pause.held):  # The held backup itself may have none of the lost writes.
         cause = (
-            f"etcd seems to have lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its "
-            "volumes were rolled back, or a client has removed the marks of the backups."
+            f"etcd has lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its volumes may "
+            "have been rolled back."
         )
         remedy = "To get them back, restore that revision from the store that has it."
     if not pause.stored:

@@ -21,6 +21,7 @@ from etcd_operator.controllers.schedule.state.recording import (
     current_span,
     reaches,
     restore_windows,
+    seconds_until_late,
     should_record,
 )
 from etcd_operator.core.backup.reasons import ScheduleReason
@@ -31,12 +32,13 @@ from etcd_operator.core.backup.restore_history import (
     request_entries,
     with_site,
 )
-from etcd_operator.core.continuous.segments import Span, from_milliseconds
+from etcd_operator.core.continuous.segments import Span
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import SETTINGS_DIGEST
 from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, Step
 
@@ -52,6 +54,8 @@ REPEATED_BASE_PERIOD, MAX_EXTRA_BASE_INTERVAL = timedelta(hours=12), timedelta(h
 PROMPT_EXTRA_BASES = 3
 #: How long a new pod or a new timeline may take to be recorded before the schedule is Degraded.
 START_GRACE_PERIOD = timedelta(minutes=1)
+#: The same for a recorder that is late. With the default interval, it is then a minute behind.
+LATE_GRACE_SECONDS = 45.0
 #: How often the recorder is asked for its report while it is current, while it starts, and during a problem.
 STEADY_POLL_SECONDS, STARTUP_POLL_SECONDS, BLOCKED_POLL_SECONDS = 20.0, 2.0, 10.0
 
@@ -75,7 +79,10 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return ()
     entries = cluster_id_entries(observed.cluster.restore_history or ())
     history = with_site(entries, recorder.site, observed.known_cluster.cluster_id)
-    deployment = recorder_deployment(schedule, observed.cluster_spec, client_url(observed), recorder.image, history)
+    tag_key = observed.cluster.bootstrap.id if observed.cluster.bootstrap else ""
+    deployment = recorder_deployment(
+        schedule, observed.cluster_spec, client_url(observed), recorder.image, history, tag_key
+    )
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
     # Applying it again fits the resources into a LimitRange that has changed.
@@ -204,21 +211,12 @@ def next_base_time(observed: Observation) -> datetime | None:
         return last.created_at + FAILED_BASE_INTERVAL * (1 << min(stored_in_vain, MAX_BASE_DOUBLINGS))
     if not last.is_extra or last.cluster_id != observed.cluster.cluster_id:
         return None
-    if last.has_recording is False and _has_recording_begun_since(observed, last.created_at):
-        return None  # It was only too early to be a base.
     return last.created_at + _extra_base_interval(observed)
 
 
-def _has_recording_begun_since(observed: Observation, time: datetime) -> bool:
-    spans = observed.recorder.recording.spans if observed.recorder.recording else ()
-    starts = [from_milliseconds(span.since_ms) for span in spans if span.is_timed]
-    return bool(starts) and min(starts) >= time
-
-
 def _extra_base_interval(observed: Observation) -> timedelta:
-    """Slow down if the recorder keeps losing its place, or if the backups keep finding none of its segments."""
-    attempts = (*observed.base_backups, *(item for item in observed.good_backups if item.has_recording is False))
-    recent = (backup for backup in attempts if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
+    """Slow down if the recorder keeps losing its place, because each gap needs a base of its own."""
+    recent = (backup for backup in observed.base_backups if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
     count = sum(backup.is_extra and backup.cluster_id == observed.cluster.cluster_id for backup in recent)
     excess = min(max(count - PROMPT_EXTRA_BASES, 0), MAX_BASE_DOUBLINGS)
     return min(EXTRA_BASE_INTERVAL * (1 << 2 * excess), MAX_EXTRA_BASE_INTERVAL)
@@ -238,8 +236,11 @@ def find_recording_problem(observed: Observation) -> Problem | None:
         return None
     if not should_record(observed):
         return _waiting(f"Waiting for EtcdCluster {observed.schedule.spec.cluster_ref.name} to serve clients.")
-    if current_span(observed) is None:
-        return _describe_recorder(observed)
+    problem = _describe_missing_base(observed) if current_span(observed) else _describe_recorder(observed)
+    return problem and replace(problem, message=sentences(problem.message, describe_last_window(observed)))
+
+
+def _describe_missing_base(observed: Observation) -> Problem | None:
     if any(window.end is None for window in restore_windows(observed)):
         return None
     not_before = next_base_time(observed)
@@ -249,6 +250,23 @@ def find_recording_problem(observed: Observation) -> Problem | None:
             f"{not_before:%Y-%m-%d %H:%M} UTC. Check the log of Deployment {recorder_name(observed.schedule)}."
         )
     return _waiting("Waiting for a backup from which the recorded revisions can be replayed.")
+
+
+def describe_last_window(observed: Observation) -> str:
+    """Say which moments of the cluster's present data can be restored. Return "" if none can, or none are recorded."""
+    windows = [window for window in restore_windows(observed) if window.cluster_id == observed.cluster.cluster_id]
+    if not windows or not should_record(observed):
+        return ""
+    start, end = windows[-1].start, windows[-1].end
+    period = f"from {timestamp(start)} until {timestamp(end)}" if end else f"since {timestamp(start)}"
+    return f"Every moment {period} can be restored."
+
+
+def next_report_seconds(observed: Observation) -> float:
+    """Return when to ask the recorder again, so that the status closes the window soon after the recording stops."""
+    if current_span(observed) is None:
+        return STEADY_POLL_SECONDS
+    return min(seconds_until_late(observed) + STARTUP_POLL_SECONDS, STEADY_POLL_SECONDS)
 
 
 def _describe_recorder(observed: Observation) -> Problem:
@@ -271,7 +289,7 @@ def _describe_recorder(observed: Observation) -> Problem:
             f"The operator cannot read the state of Deployment {name} on port {PROGRESS_PORT}. Check its pod and the"
             f" NetworkPolicies. To restart it, run `kubectl rollout restart deployment/{name}`."
         )
-    if report is None or report.lag_seconds < START_GRACE_PERIOD.total_seconds():
+    if report is None or seconds_until_late(observed) > -LATE_GRACE_SECONDS:
         return _waiting("Waiting for the recorder to catch up.")
     return not_recording(
         report.problem[:MAX_CAUSE_CHARACTERS] or "It cannot keep up. Raise its CPU in spec.helpers.resources."

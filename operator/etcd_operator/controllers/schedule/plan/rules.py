@@ -13,7 +13,7 @@ from etcd_operator.controllers.schedule.plan.replay_check import untested_bases
 from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import present_base, unchecked_bases
+from etcd_operator.controllers.schedule.state.recording import present_base
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.restore_history import lost_revisions
@@ -88,7 +88,7 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
         # The oldest moment within maxAge is replayed from a base that is older.
         oldest_base = [record for record in expired if record.good and not record.terminating][-1:]
         expired = tuple(record for record in expired if record not in oldest_base)
-    needed = (*(untested_bases(observed) or ()), *unchecked_bases(observed), present_base(observed))
+    needed = (*(untested_bases(observed) or ()), present_base(observed))
     obsolete = (*expired, *surplus_bases(observed, spec.retention, expired))
     return tuple(record for record in obsolete if record not in needed)
 
@@ -104,7 +104,6 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     bases = [item for item in remaining if not item.has_released_segments]
     # A reference outlives its period only for comparisons. It would keep all later segments forever.
     references = observed.succession.references - _bases_of_lost_writes(observed)
-    references -= {base.name for base in unchecked_bases(observed)}
     if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
         return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = [item for item in bases if item.name in references and item.revision < record.revision]

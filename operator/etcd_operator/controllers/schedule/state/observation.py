@@ -12,16 +12,10 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.missing import Presence
-from etcd_operator.core.backup.restore_history import acceptances, forks, latest_lost_revisions, lost_revisions
+from etcd_operator.core.backup.restore_history import acceptances, forks, latest_lost_revisions
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.backup.succession import (
-    Contents,
-    Succession,
-    compare_backups,
-    find_held_within,
-    find_lost_marks,
-)
+from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
 from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -114,11 +108,6 @@ class BackupRecord:
     @property
     def is_missing(self) -> bool:
         return self.presence is not None and not self.presence.is_present
-
-    @property
-    def has_recording(self) -> bool | None:
-        """Whether its store had recorded writes, or None if the backup could not compare them with etcd."""
-        return self.contents.marks.has_recording if self.contents.marks else None
 
     def is_locked(self, at: datetime) -> bool:
         """Return whether the store's lock lasts until that time. Its clock may be behind, so this adds a margin."""
@@ -216,14 +205,10 @@ class Observation:
 
     @property
     def base_backups(self) -> tuple[BackupRecord, ...]:
-        """The good backups that a replay can use: in the present store, and not from a later minor version.
-
-        One from before the recording is omitted, because `unchecked_bases` would not know that writes depend on it.
-        """
+        """The good backups that a replay can use: in the present store, and not from a later minor version."""
         store, version = store_identity(self.schedule.spec.store), version_key(self.cluster.version or "")[:2]
         stored = (item for item in self.good_backups if item.store == store and not item.has_released_segments)
-        recorded = (item for item in stored if item.has_recording is not False)
-        return tuple(item for item in recorded if not version or version_key(item.etcd_version)[:2] <= version)
+        return tuple(item for item in stored if not version or version_key(item.etcd_version)[:2] <= version)
 
     @property
     def backup_catalog(self) -> CatalogSummary | None:
@@ -242,9 +227,7 @@ class Observation:
         """The history entries of the rollbacks of volumes that the cluster, the recorder or a backup has reported."""
         reported = self.recorder.report.lost_revisions if self.recorder.report else ()
         inherited = (entry for backup in self.backups for entry in backup.contents.history)
-        known = {*(self.cluster.restore_history or ()), *reported, *inherited}
-        unreported = find_lost_marks([backup.contents for backup in self.backups], lost_revisions(known))
-        return latest_lost_revisions(known.union(lost.entry for lost in unreported))
+        return latest_lost_revisions({*(self.cluster.restore_history or ()), *reported, *inherited})
 
     def has_loss_unknown_to(self, backups: Iterable[BackupRecord]) -> bool:
         """Whether some lost revision is in the history of none of these backups."""

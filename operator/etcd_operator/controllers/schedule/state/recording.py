@@ -3,13 +3,12 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from itertools import groupby, pairwise
+from itertools import pairwise
 
 from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.restore_history import lost_revisions
-from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.segments import (
     Recording,
     Span,
@@ -19,11 +18,9 @@ from etcd_operator.core.continuous.segments import (
     to_milliseconds,
 )
 from etcd_operator.core.continuous.windows import Base, Window, find_windows
-from etcd_operator.core.etcd.marks import are_conclusive
 
-#: How far beyond its interval the recorder may be behind before it counts as stopped. This covers an election, a
-#: restart of its connection and a slow upload.
-MAX_EXTRA_LAG_SECONDS = 30.0
+#: How far beyond its interval the recorder may be behind before the present window gets an end. An upload fits in this.
+MAX_EXTRA_LAG_SECONDS = 5.0
 #: A window that starts this close to the end of a hibernation follows that hibernation.
 MAX_RESUME_DELAY = timedelta(minutes=10)
 
@@ -38,30 +35,18 @@ def client_url(observed: Observation) -> str:
     return (endpoints.client if endpoints and observed.cluster.bootstrap else None) or ""
 
 
+def seconds_until_late(observed: Observation) -> float:
+    """Return how much further the recorder may fall behind. The result is negative if it is late."""
+    report, interval = observed.recorder.report, observed.schedule.spec.continuous.interval
+    return interval.total_seconds() + MAX_EXTRA_LAG_SECONDS - (report.lag_seconds if report else 0)
+
+
 def current_span(observed: Observation) -> Span | None:
     """Return the end of the recording if the recorder keeps up with the cluster's present data, otherwise None."""
-    report, interval = observed.recorder.report, observed.schedule.spec.continuous.interval
-    if not should_record(observed) or report is None or report.idle is None:
+    report = observed.recorder.report
+    if not should_record(observed) or report is None or report.idle is None or seconds_until_late(observed) < 0:
         return None
-    is_on_time = report.lag_seconds <= interval.total_seconds() + MAX_EXTRA_LAG_SECONDS
-    return report.idle if is_on_time and cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
-
-
-def unchecked_bases(observed: Observation) -> list[BackupRecord]:
-    """Return the bases of recorded writes whose mark nobody has compared with etcd's, so a rollback may have lost them.
-
-    Each backup compares the recording in its own store, and so does the recorder. The user can accept a later backup.
-    """
-    bases, accepted_at = list[BackupRecord](), observed.accepted_at
-    runs = [list(run) for _, run in groupby(observed.good_backups, key=lambda item: (item.store, item.cluster_id))]
-    for run in runs:
-        is_present = run is runs[-1] and run[0].store == store_identity(observed.schedule.spec.store)
-        if is_present and run[0].cluster_id == observed.cluster.cluster_id and current_span(observed):
-            continue
-        checked = [backup for backup in run if backup.has_recording is not None]
-        if checked and checked[-1].has_recording and (not accepted_at or accepted_at <= checked[-1].taken_at):
-            bases.append(checked[-1])
-    return bases
+    return report.idle if cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
 
 
 def present_base(observed: Observation) -> BackupRecord | None:
@@ -83,7 +68,6 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
         started_at=backup.taken_at,
         completed_at=backup.completed_at or backup.created_at,
         losses=tuple(lost_revisions(backup.contents.history)),
-        has_conclusive_marks=are_conclusive(backup.contents.marks),
     )
 
 
