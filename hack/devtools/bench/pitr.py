@@ -5,12 +5,14 @@ that a pod cannot save anything while it is deleted. It happens just before the 
 """
 
 import asyncio
+import json
 import os
 import random
 import re
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import redirect_stdout
 from dataclasses import dataclass
@@ -33,6 +35,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.continuous import Continuous
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.client import EtcdClient, open_channel
+from etcd_operator.clients.etcd.history import MAX_BACKLOG_REVISIONS
 from etcd_operator.clients.etcd.keyspace import read_pages
 from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, with_scratch_folder
 from etcd_operator.core.backup.store_access import StoreAccess, with_revision
@@ -55,6 +58,11 @@ VALUE_BYTES, KEYS, CLIENTS = 1024, 2000, 8
 LOAD_SECONDS = 20.0
 #: The revisions of deletions, transactions and leases, among which the targets for `mismatches` are chosen.
 MIXED_REVISIONS = 1000
+#: The revisions that a suspended recorder misses: nearly the most that it catches up on, and many more.
+CAUGHT_UP_REVISIONS, SKIPPED_REVISIONS = MAX_BACKLOG_REVISIONS * 9 // 10, 90_000
+BACKLOG_VALUE_BYTES, BACKLOG_CLIENTS = 2048, 64
+#: The client that measures the longest put adds little to a backlog.
+PROBE_PAUSE_SECONDS = 0.02
 #: The local etcd that reads the result of a replay.
 _READER_ADDRESS, _READER_PEER_URL = "127.0.0.1:23790", "http://127.0.0.1:23800"
 
@@ -66,6 +74,10 @@ class Report:
     `rpo_s` is the age of the oldest acknowledged write that the disaster lost. `mismatches` counts the targets whose
     result differs from the source in any key, value, revision or lease. `replay_rate` covers a staging pod's
     whole merge: reading the base, downloading the segments twice, and writing the snapshot with its checksum.
+
+    The longest puts are measured while nothing else runs, while the recorder starts and catches up, while it starts,
+    skips a larger backlog and waits for its base, and during an ordinary backup of the same data.
+    `recorder_raft_entries_per_put` applies at `put_rate_with_recorder`.
     """
 
     put_rate: float
@@ -78,6 +90,11 @@ class Report:
     put_ratio: float
     replay_ratio: float
     recorder_rss_mib: int
+    recorder_raft_entries_per_put: float
+    idle_max_put_ms: int
+    catch_up_max_put_ms: int
+    skip_max_put_ms: int
+    backup_max_put_ms: int
 
 
 def measure(cluster: kube.Cluster, *, targets: int) -> Report:
@@ -88,11 +105,12 @@ def measure(cluster: kube.Cluster, *, targets: int) -> Report:
     )
     endpoint = next(iter(Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read().values()))
     sequential_rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS / 2, clients=1))) / (LOAD_SECONDS / 2)
-    rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS))) / LOAD_SECONDS
+    unrecorded, baseline_entries = asyncio.run(_put_and_count_other_entries(endpoint))
+    rate = len(unrecorded) / LOAD_SECONDS
     with tempfile.TemporaryDirectory() as folder, s3_store(cluster, Path(folder) / "s3") as (server, store):
         base = _start_recording(cluster, store)
         mixed = asyncio.run(_write_mixed(endpoint))
-        acknowledged = asyncio.run(_put_for(endpoint, LOAD_SECONDS))
+        acknowledged, other_entries = asyncio.run(_put_and_count_other_entries(endpoint))
         _wait_for_segment(server, max(acknowledged))
         replays = _Replays(cluster, EtcdCluster.model_validate(source), Store.model_validate(store), base)
         _, replay_rate = replays.run(max(acknowledged))
@@ -102,6 +120,11 @@ def measure(cluster: kube.Cluster, *, targets: int) -> Report:
             for revision in random.Random(0).sample(mixed, targets)
         )
         memory = _recorder_memory(cluster)
+        idle_ms = _longest_put_during(endpoint, lambda: time.sleep(LOAD_SECONDS))
+        catch_up_ms = _measure_resumption(cluster, endpoint, CAUGHT_UP_REVISIONS)
+        assert not _has_gap(server), "the recorder has not caught up"
+        skip_ms = _measure_resumption(cluster, endpoint, SKIPPED_REVISIONS)
+        backup_ms = _longest_put_during(endpoint, lambda: _back_up(cluster, store))
         rpo_seconds = _measure_disaster(cluster, endpoint, server, store)
     return Report(
         put_rate=round(rate),
@@ -114,6 +137,11 @@ def measure(cluster: kube.Cluster, *, targets: int) -> Report:
         put_ratio=round(len(acknowledged) / LOAD_SECONDS / rate, 2),
         replay_ratio=round(replay_rate / sequential_rate, 2),
         recorder_rss_mib=memory,
+        recorder_raft_entries_per_put=round((other_entries - baseline_entries) / len(acknowledged), 4),
+        idle_max_put_ms=idle_ms,
+        catch_up_max_put_ms=catch_up_ms,
+        skip_max_put_ms=skip_ms,
+        backup_max_put_ms=backup_ms,
     )
 
 
@@ -131,6 +159,77 @@ async def _put_for(endpoint: Endpoint, seconds: float, clients: int = CLIENTS) -
     async with EtcdClient() as client:
         await asyncio.gather(*(write(client) for _ in range(clients)))
     return acknowledged
+
+
+async def _put_and_count_other_entries(endpoint: Endpoint) -> tuple[dict[int, float], int]:
+    """Return the result of `_put_for`, and the number of Raft entries in that time that were not these puts."""
+    async with EtcdClient() as client:
+        first_index = (await client.status(endpoint)).raft_index
+        acknowledged = await _put_for(endpoint, LOAD_SECONDS)
+        return acknowledged, (await client.status(endpoint)).raft_index - first_index - len(acknowledged)
+
+
+def _longest_put_during(endpoint: Endpoint, action: Callable[[], object]) -> int:
+    """Return the milliseconds that the slowest of one client's puts took."""
+
+    async def probe() -> float:
+        running, longest = asyncio.ensure_future(asyncio.to_thread(action)), 0.0
+        async with EtcdClient() as client:
+            await client.status(endpoint)  # The connection does not count.
+            while not running.done():
+                started_at = time.monotonic()
+                await client.put(endpoint, b"probe", b"", timeout=30)
+                longest = max(longest, time.monotonic() - started_at)
+                await asyncio.sleep(PROBE_PAUSE_SECONDS)
+        await running
+        return longest
+
+    return round(asyncio.run(probe()) * 1000)
+
+
+async def _write_backlog(endpoint: Endpoint, revisions: int) -> None:
+    numbers = iter(range(revisions))
+
+    async def write(client: EtcdClient) -> None:
+        for number in numbers:
+            await client.put(endpoint, b"backlog/%d" % (number % KEYS), os.urandom(BACKLOG_VALUE_BYTES), timeout=30)
+
+    async with EtcdClient() as client:
+        await asyncio.gather(*(write(client) for _ in range(BACKLOG_CLIENTS)))
+
+
+def _measure_resumption(cluster: kube.Cluster, endpoint: Endpoint, missed_revisions: int) -> int:
+    """Return the longest put in milliseconds, from the end of a suspension until the latest writes can be restored."""
+
+    def set_suspend(value: bool) -> None:
+        patch = json.dumps({"spec": {"suspend": value}})
+        cluster.kubectl("patch", "-n", NAMESPACE, f"etcdbackupschedule/{NAME}", "--type=merge", "-p", patch)
+
+    def resume() -> None:
+        set_suspend(False)
+        cluster.wait_for_one(_has_open_window, "etcdbackupschedules", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS)
+
+    set_suspend(True)
+    _wait_for_no_recorder(cluster)
+    asyncio.run(_write_backlog(endpoint, missed_revisions))
+    time.sleep(LOAD_SECONDS / 2)  # The members still write the backlog to their disks.
+    return _longest_put_during(endpoint, resume)
+
+
+def _has_open_window(schedule: kube.Manifest) -> bool:
+    return any("end" not in window for window in schedule["status"].get("restoreWindows", ()))
+
+
+def _wait_for_no_recorder(cluster: kube.Cluster) -> None:
+    cluster.wait_for(
+        lambda pods: not pods, "pods", NAMESPACE, labels=f"{PURPOSE_LABEL}={Purpose.RECORDER}", what="no recorder"
+    )
+
+
+def _back_up(cluster: kube.Cluster, store: kube.Manifest) -> None:
+    head = {"apiVersion": API_VERSION, "kind": "EtcdBackup", "metadata": {"name": NAME}}
+    cluster.apply({**head, "spec": {"clusterRef": {"name": NAME}, "store": store}}, namespace=NAMESPACE)
+    cluster.kubectl("wait", "-n", NAMESPACE, f"etcdbackup/{NAME}", "--for=condition=Ready", "--timeout=5m")
 
 
 async def _write_mixed(endpoint: Endpoint) -> range:
@@ -166,9 +265,18 @@ def _start_recording(cluster: kube.Cluster, store: kube.Manifest) -> str:
     return str(backup["metadata"]["name"])
 
 
+def _stored_recording(server: S3Server) -> Recording:
+    return Recording().with_files(path.name for path in (server.data / BUCKET / segment_folder(NAME)).iterdir())
+
+
 def _stored_revision(server: S3Server) -> int:
-    files = (server.data / BUCKET / segment_folder(NAME)).iterdir()
-    return max(span.last_revision for span in Recording().with_files(path.name for path in files).spans)
+    return max(span.last_revision for span in _stored_recording(server).spans)
+
+
+def _has_gap(server: S3Server) -> bool:
+    recording = _stored_recording(server)
+    first = recording.spans[0]
+    return recording.reach(first.timeline, first.last_revision) < recording.last_revision(first.timeline)
 
 
 def _wait_for_segment(server: S3Server, revision: int) -> None:
@@ -287,9 +395,7 @@ def _measure_disaster(cluster: kube.Cluster, endpoint: Endpoint, server: S3Serve
         acknowledged = load.result()
     for plural, name in (("etcdbackupschedules", NAME), ("etcdclusters", NAME)):
         cluster.delete(plural, NAMESPACE, name)
-    cluster.wait_for(
-        lambda pods: not pods, "pods", NAMESPACE, labels=f"{PURPOSE_LABEL}={Purpose.RECORDER}", what="no recorder"
-    )
+    _wait_for_no_recorder(cluster)
     server.start()
     target = {"apiVersion": API_VERSION, "kind": "EtcdCluster", "metadata": {"name": "recovered"}}
     cluster.apply({**target, "spec": {"members": 1}}, namespace=NAMESPACE)
