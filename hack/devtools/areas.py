@@ -24,7 +24,7 @@ KEYWORDS = {
     "access": "access auth users proxy gateway password applications",
     "upgrade": "upgrade downgrade restart rollout version_guard stored_formats",
     "storage": "storage volume memory quota defragmentation compaction adoption ownership deletion hibernation",
-    "membership": "membership member members create bootstrap lifecycle scale storm linearizability",
+    "membership": "membership member members create bootstrap lifecycle scale storm linearizability robustness",
     "install": "install deploy api docs monitoring bad_input spec",
     "runtime": "runtime main clients controllers core cluster product",
 }

@@ -83,6 +83,7 @@ EXTRA_GO_MODULES: Final = {
     "etcd-3.7.3": {"go.etcd.io/etcd/server/v3": "3.7.3"},
     "etcd-3.6.16": {"go.etcd.io/etcd/server/v3": "3.6.16"},
     "etcd-3.5.35": {"go.etcd.io/etcd/server/v3": "3.5.35"},
+    "robustness": {"go.etcd.io/etcd/tests/v3": ETCD},
     "versitygw": {"github.com/versity/versitygw": "1.8.0"},  # an S3 server, for tests of backups
     "cert-manager": {"github.com/cert-manager/cert-manager": CERT_MANAGER},
     "kwok": {"sigs.k8s.io/kwok": KWOK},

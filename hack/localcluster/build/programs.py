@@ -48,6 +48,11 @@ def etcd(version: str, progress: Progress) -> Path:
     return gobuild.extra_programs(f"etcd-{version}", progress)
 
 
+def etcd_robustness(progress: Progress) -> Path:
+    """Return a program that runs the traffic and the checks of etcd's robustness tests (`go/extra/robustness`)."""
+    return gobuild.extra_programs("robustness", progress) / "etcd-robustness"
+
+
 def coredns(progress: Progress) -> Path:
     """Return the statically linked CoreDNS binary."""
     return conda.ensure_prefix({"coredns": versions.COREDNS}, progress) / "bin" / "coredns"
