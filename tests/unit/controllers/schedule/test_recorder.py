@@ -362,3 +362,33 @@ def test_earlier_base_is_needed_until_the_recording_has_a_time_after_the_new_one
 ) -> None:
     observed = with_backup(recorded(2), 1, completed_at=completed_at)
     assert present_base(observed) == observed.backups[index]
+
+
+def message_of(observed: Observation) -> str:
+    problem = find_recording_problem(observed)
+    assert problem is not None
+    assert problem.transient
+    return problem.message
+
+
+def test_recorder_that_has_just_caught_up_waits_for_no_backup() -> None:
+    observed, now_ms = recorded(1), to_milliseconds(NOW) - 500
+    caught_up = Span(timeline="ns.e1", first_revision=101, last_revision=150)
+    recording = Recording(spans=(caught_up,))
+    idle = replace(caught_up, first_revision=151, since_ms=now_ms, until_ms=now_ms)
+    observed = with_recorder(observed, report=RecorderReport(recording=recording, idle=idle), recording=recording)
+    assert message_of(observed) == "Waiting for the recorder to store its next segment."
+
+
+@pytest.mark.parametrize(("interval", "lag_seconds"), [("10s", 16), ("5m", 310)])
+def test_late_recorder_gives_its_cause_before_the_schedule_is_degraded(interval: str, lag_seconds: int) -> None:
+    observed = recorded(1, continuous={"enabled": True, "interval": interval})
+    assert observed.recorder.report is not None
+    report = replace(observed.recorder.report, lag_seconds=lag_seconds, problem="The store is down.")
+    assert "The store is down. Every moment from" in message_of(with_recorder(observed, report=report))
+
+
+def test_no_delay_is_reported_while_the_base_after_a_gap_is_running() -> None:
+    earlier = backup_series(5, every=timedelta(minutes=2), last=NOW - timedelta(minutes=30), revision=50, is_extra=True)
+    observed = recording_until(150, *earlier, make_backup(NOW, state="running", is_extra=True))
+    assert "Waiting for a backup" in message_of(observed)

@@ -19,6 +19,7 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.controllers.schedule.state.recording import (
     client_url,
     current_span,
+    is_recording_restorable,
     reaches,
     restore_windows,
     seconds_until_late,
@@ -243,7 +244,9 @@ def find_recording_problem(observed: Observation) -> Problem | None:
 def _describe_missing_base(observed: Observation) -> Problem | None:
     if any(window.end is None for window in restore_windows(observed)):
         return None
-    not_before = next_base_time(observed)
+    if is_recording_restorable(observed):
+        return _waiting("Waiting for the recorder to store its next segment.")
+    not_before = None if observed.running_backups else next_base_time(observed)
     if not_before and not_before > observed.at and _extra_base_interval(observed) > EXTRA_BASE_INTERVAL:
         return not_recording(
             "The recording keeps having gaps, and each needs a new base. The next one starts at "
@@ -290,7 +293,8 @@ def _describe_recorder(observed: Observation) -> Problem:
             f" NetworkPolicies. To restart it, run `kubectl rollout restart deployment/{name}`."
         )
     if report is None or seconds_until_late(observed) > -LATE_GRACE_SECONDS:
-        return _waiting("Waiting for the recorder to catch up.")
+        cause = report.problem[:MAX_CAUSE_CHARACTERS] if report else ""
+        return _waiting(sentences("Waiting for the recorder to catch up.", cause))
     return not_recording(
         report.problem[:MAX_CAUSE_CHARACTERS] or "It cannot keep up. Raise its CPU in spec.helpers.resources."
     )
