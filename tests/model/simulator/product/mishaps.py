@@ -233,8 +233,10 @@ def _roll_back_volumes(scene: Scene) -> None:
         world.faults.stop_operator()
     world.recorders.hang = scene.chance(0.3)
     world.run(10)
-    _note_backups_ahead_of_etcd(scene, lost)
-    world.user.fill(cluster, scene.random.choice([0, 60]))
+    new_keys = scene.random.choice([0, 60])
+    if not (world.is_operator_down and new_keys):  # Writes that pass the lost revisions unseen hide the rollback.
+        _note_backups_ahead_of_etcd(scene, lost)
+    world.user.fill(cluster, new_keys)
     world.faults.repair_operator()
     if scene.chance(0.3):
         world.faults.kill_recorders()
