@@ -90,7 +90,10 @@ class User:
         previous = self.specs.get((kind, name), {})
         self.specs[kind, name] = copy.deepcopy(created["spec"])
         if kind == "EtcdCluster":
-            if created["spec"]["bootstrap"].get("from") not in (None, previous.get("bootstrap", {}).get("from")):
+            source = created["spec"]["bootstrap"].get("from")
+            # A source without a point asks for the latest data at each rebuild, even if it has stayed in the manifest.
+            is_latest = source is not None and source.keys() <= {"scheduleRef", "store"}
+            if is_latest or source not in (None, previous.get("bootstrap", {}).get("from")):
                 self._ledger.chosen_backups.add(name)
             self._create_secrets(name)
             self._orphaned.discard(name)
