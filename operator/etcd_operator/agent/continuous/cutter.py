@@ -5,7 +5,7 @@ recorder therefore *confirms* every second that it has all acknowledged writes. 
 accepts writes, no segment covers that period. See `core.continuous.segments.MAX_INTERRUPTION_MS`.
 
 Rolled-back volumes reuse revisions. A new recorder must notice that without decrypting a segment, so each segment's
-name has a *tag*: a hash of its last revision's fingerprint. The hash has a key, so that it reveals no value.
+name has a *tag*: a hash of its last revision's fingerprint. The hash has a key, to hinder guessing a value from it.
 """
 
 import hmac

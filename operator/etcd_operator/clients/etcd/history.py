@@ -20,11 +20,9 @@ from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.protobuf import encode_fields
 
-#: For one response of a watch, which has up to `_MAX_RESPONSE_REVISIONS` whole revisions. Parsing can take ten times
-#: as much memory. A watch could ask for fragments instead, but etcd needs minutes to split a large deletion.
+#: For one response of a watch, which has up to 1,000 whole revisions (etcd's `watchBatchMaxRevs`). Parsing can take ten
+#: times as much memory. A watch could ask for fragments instead, but etcd needs minutes to split a large deletion.
 MAX_RESPONSE_BYTES: Final = 16 * 2**20
-#: etcd's `watchBatchMaxRevs`.
-_MAX_RESPONSE_REVISIONS: Final = 1000
 #: For each response, etcd loads all that a watch is behind, under a lock that writes need (etcd-io/etcd#22264).
 #: At these limits, that delays a write by about 50 ms.
 MAX_BACKLOG_REVISIONS: Final = 10_000
@@ -143,15 +141,15 @@ class HistoryReader:
     async def is_backlog_small(self, cluster_id: int, after_revision: int, present_revision: int) -> bool:
         """Return whether a watch can catch up from that revision without holding up etcd's clients.
 
-        etcd does not report the size of its history. This therefore reads ever more of the latest revisions, and stops
-        before a sample would exceed the limit.
+        etcd does not report the size of its history. This therefore estimates it from ever larger samples of the latest
+        revisions, and can overlook large values at the start of the backlog.
         """
         backlog, count = present_revision - after_revision, _FIRST_SAMPLE_REVISIONS
         if backlog > MAX_BACKLOG_REVISIONS:
             return False
         while count < backlog:
             try:
-                revision_bytes = await self._average_revision_bytes(cluster_id, present_revision - count + 1, count)
+                revision_bytes = await self._average_revision_bytes(cluster_id, present_revision - count + 1)
             except EtcdError as error:
                 if error.kind not in (ErrorKind.COMPACTED, ErrorKind.TIMEOUT):
                     raise
@@ -161,11 +159,11 @@ class HistoryReader:
                 return False
         return True
 
-    async def _average_revision_bytes(self, cluster_id: int, first_revision: int, count: int) -> float:
+    async def _average_revision_bytes(self, cluster_id: int, first_revision: int) -> float:
         async with aclosing(self._watch_events(cluster_id, first_revision, _TIMEOUT_SECONDS)) as batches:
             events = await anext(batches)
         size_bytes: int = sum(event.ByteSize() for event in events)
-        return size_bytes / min(count, _MAX_RESPONSE_REVISIONS)
+        return size_bytes / int(events[-1].kv.mod_revision - first_revision + 1)
 
     async def watch(self, cluster_id: int, after_revision: int, *, reread: bool = True) -> AsyncGenerator[Change, None]:
         """Yield every later revision, without end. The error has the kind COMPACTED if one cannot be recorded.

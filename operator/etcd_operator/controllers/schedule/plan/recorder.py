@@ -76,13 +76,12 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return steps
     if (live and live.is_terminating) or not should_record(observed):
         return ()
-    if observed.cluster_spec is None or _find_obstacle(observed):
+    if observed.cluster_spec is None or observed.cluster.bootstrap is None or _find_obstacle(observed):
         return ()
     entries = cluster_id_entries(observed.cluster.restore_history or ())
     history = with_site(entries, recorder.site, observed.known_cluster.cluster_id)
-    tag_key = observed.cluster.bootstrap.id if observed.cluster.bootstrap else ""
     deployment = recorder_deployment(
-        schedule, observed.cluster_spec, client_url(observed), recorder.image, history, tag_key
+        schedule, observed.cluster_spec, client_url(observed), recorder.image, history, observed.cluster.bootstrap.id
     )
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
