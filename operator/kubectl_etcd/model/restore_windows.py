@@ -9,6 +9,7 @@ from rich.text import Text
 
 from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.selection import NEXT_SEGMENT_TIMEOUT
 from etcd_operator.core.continuous.segments import cluster_id_of
 from etcd_operator.core.continuous.windows import Base, Target, find_windows
 from etcd_operator.core.kube.timestamps import timestamp
@@ -68,7 +69,9 @@ def windows_view(schedule: str, windows: Sequence[RestoreWindow], now: datetime)
         gap_end = following.start if following else now
         if window.end and window.end < gap_end:
             until = timestamp(gap_end) if following else "now"
-            rows.append([Text("Gap", "yellow"), end, until, duration(gap_end - window.end), None])
+            is_due = following is None and now < window.end + NEXT_SEGMENT_TIMEOUT
+            period = "Not stored yet" if is_due else Text("Gap", "yellow")
+            rows.append([period, end, until, duration(gap_end - window.end), None])
     timeline = Text.assemble(f"{relative(windows[0].start, now)} ", _bar(windows, now), " now")
     title = Text(f"Restore windows of schedule {schedule}:", "bold")
     return Group(title, timeline, table(("PERIOD", "FROM", "TO", "LENGTH", "CLUSTER ID"), rows))

@@ -41,3 +41,9 @@ def test_short_gap_is_visible_in_the_timeline() -> None:
     assert bar == f"5h ago {'█' * 47}░{'█' * 12} now"
     assert gap.split()[:4] == ["Gap", "2026-01-31T12:57:40Z", "2026-01-31T12:58:00Z", "20s"]
     assert (first.split()[0], second.split()[2]) == ("Restorable", "now")
+
+
+@pytest.mark.parametrize(("seconds", "period"), [(6, "Not stored yet"), (3600, "Gap")])
+def test_time_until_the_next_segment_is_no_gap(seconds: int, period: str) -> None:
+    window = WINDOWS[0].model_copy(update={"end": NOW - timedelta(seconds=seconds)})
+    assert terminal.render(windows_view("a", [window], NOW)).splitlines()[-1].startswith(period)

@@ -41,6 +41,10 @@ MANIFEST_WAIT = timedelta(minutes=5)
 NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
 #: A timeline that is still recorded this long after a safety snapshot has most likely not been replaced.
 CANCELED_RESTORE_AGE = timedelta(minutes=30)
+#: The names of the segments do not show which of them has a deletion, so a held backup is offered without a replay.
+LATER_WRITES_ADVICE = (
+    "To also get the writes that were recorded after a backup, restore to a time just before the loss."
+)
 VOLUME_COPY_EXPLANATION = "Several Kubernetes clusters have stored backups of copies of the same volumes."
 
 
@@ -428,6 +432,7 @@ def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Fai
             ErrorCode.BACKUP_AMBIGUOUS,
             f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
             _describe_within_limit([*held, Candidate.of(point)], query),
+            LATER_WRITES_ADVICE if catalog.recording.spans else "",
         )
     if snapshot := _find_snapshot_without_outcome(catalog, heads[0], query.cluster):
         return _refuse(
@@ -587,7 +592,10 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
         if ancestor.limit(recorded) > reached and not is_unwritten:
             if not has_point:
                 return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
-            cause = "Cannot restore the latest revision, because segments before it are missing or invalid."
+            cause = (
+                "Cannot restore the latest revision, because the recording has a gap or an invalid segment, and no "
+                "backup follows it. If the cluster still runs, take a backup."
+            )
             return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause)
         if has_point:
             break

@@ -106,7 +106,7 @@ def test_nightly_schedule_needs_extra_bases_only_while_the_cluster_is_new() -> N
     assert timelapse.taken <= 9 + 4
 
 
-@pytest.mark.parametrize(("retention", "most_kept"), [({"keepLast": 2}, 8), ({"maxAge": "24h"}, 36)], ids=str)
+@pytest.mark.parametrize(("retention", "most_kept"), [({"keepLast": 2}, 11), ({"maxAge": "24h"}, 36)], ids=str)
 def test_recorder_that_keeps_losing_its_place_does_not_fill_the_store(
     retention: dict[str, Any], most_kept: int
 ) -> None:
@@ -118,9 +118,16 @@ def test_recorder_that_keeps_losing_its_place_does_not_fill_the_store(
 
 def test_delay_after_repeated_gaps_is_reported() -> None:
     timelapse = Timelapse(100, {"keepLast": 7}, gap_every=timedelta(minutes=1))
-    problem = find_recording_problem(timelapse.run(timedelta(minutes=12), step=timedelta(minutes=1)))
+    problem = find_recording_problem(timelapse.run(timedelta(minutes=20), step=timedelta(minutes=1)))
     assert problem is not None
     assert (problem.transient, "The next one starts at" in problem.message) == (False, True)
+    assert "`kubectl etcd backup " in problem.message
+
+
+def test_gaps_of_one_maintenance_each_get_a_base_at_once() -> None:
+    timelapse = Timelapse(100, {"keepLast": 7}, gap_every=timedelta(minutes=2))
+    timelapse.run(timedelta(minutes=13), step=timedelta(minutes=1))
+    assert timelapse.taken >= 7
 
 
 def with_extra_base() -> Observation:

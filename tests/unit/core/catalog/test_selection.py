@@ -820,3 +820,11 @@ def test_time_in_a_short_interruption_says_how_much_may_be_missing(seconds: int,
     result = select(stored, query(target=Target(time=at(30) + timedelta(seconds=seconds))), NOW)
     assert isinstance(result, Point)
     assert (note in result.note, bool(result.note)) == (True, bool(note))
+
+
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_refusal_after_a_deletion_mentions_the_recorded_writes(is_recorded: bool) -> None:
+    recorded = [segments("a1", 101, 300, 0, 90)] if is_recorded else []
+    result = select(catalog(backup("a1", 0, 100), backup("a1", 60, 200, keys=1), *recorded), Query(), at(100))
+    assert isinstance(result, Failed)
+    assert ("a time just before the loss" in result.message) == is_recorded

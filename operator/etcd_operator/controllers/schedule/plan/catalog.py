@@ -15,6 +15,7 @@ from etcd_operator.core.backup.restore_history import LostRevision, forks, lost_
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
 from etcd_operator.core.catalog.selection import (
+    LATER_WRITES_ADVICE,
     VOLUME_COPY_EXPLANATION,
     Query,
     describe_candidates,
@@ -114,6 +115,7 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     return sentences(
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
         "If data was lost, restore it.",
+        LATER_WRITES_ADVICE if observed.has_segments else "",
         describe_candidates(map(candidate_of, pause.stored), query, omitted=omitted),
     ) + _describe_acceptance(observed, _after_last(pause.stored))
 

@@ -7,8 +7,9 @@ from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS, Retention
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import base_of, replayable_recording
 
-#: With only `keepLast`, that many bases that follow a gap are kept, but at least this many.
-MIN_BASES_AFTER_GAPS = 6
+#: With only `keepLast`, that many bases that follow a gap are kept, but at least this many. It must exceed
+#: `PROMPT_EXTRA_BASES`, which counts the bases that remain.
+MIN_BASES_AFTER_GAPS = 9
 
 
 def surplus_bases(observed: Observation, retention: Retention, expired: Collection[BackupRecord]) -> list[BackupRecord]:

@@ -52,7 +52,8 @@ EXTRA_BASE_INTERVAL, FAILED_BASE_INTERVAL = timedelta(minutes=1), timedelta(minu
 MAX_BASE_DOUBLINGS = 8
 #: Beyond `PROMPT_EXTRA_BASES` in this period, each extra base quadruples the interval, up to the maximum.
 REPEATED_BASE_PERIOD, MAX_EXTRA_BASE_INTERVAL = timedelta(hours=12), timedelta(hours=1)
-PROMPT_EXTRA_BASES = 3
+#: On a busy cluster, one round of maintenance can leave several gaps.
+PROMPT_EXTRA_BASES = 6
 #: How long a new pod or a new timeline may take to be recorded before the schedule is Degraded.
 START_GRACE_PERIOD = timedelta(minutes=1)
 #: The same for a recorder that is late. With the default interval, it is then a minute behind.
@@ -247,10 +248,13 @@ def _describe_missing_base(observed: Observation) -> Problem | None:
         return _waiting("Waiting for the recorder to store its next segment.")
     not_before = None if observed.running_backups else next_base_time(observed)
     if not_before and not_before > observed.at and _extra_base_interval(observed) > EXTRA_BASE_INTERVAL:
-        return not_recording(
-            "The recording keeps having gaps, and each needs a new base. The next one starts at "
-            f"{not_before:%Y-%m-%d %H:%M} UTC. Check the log of Deployment {recorder_name(observed.schedule)}."
+        metadata, cluster = observed.schedule.metadata, observed.schedule.spec.cluster_ref.name
+        message = (
+            "The latest writes cannot be restored, because the recording keeps having gaps, and each needs a new base. "
+            f"The next one starts at {not_before:%Y-%m-%d %H:%M} UTC. To take it now, run "
+            f"`kubectl etcd backup -n {metadata.namespace} {cluster} --schedule {metadata.name}`."
         )
+        return replace(not_recording(""), message=message)
     return _waiting("Waiting for a backup from which the recorded revisions can be replayed.")
 
 
