@@ -1414,7 +1414,7 @@ spec:
                               maxLength: 512
                               type: string
                             clusterID:
-                              description: etcd's cluster ID in hexadecimal.
+                              description: ID of the timeline.
                               maxLength: 512
                               type: string
                             inherited:
@@ -1464,7 +1464,7 @@ spec:
                               maxLength: 512
                               type: string
                             clusterID:
-                              description: etcd's cluster ID in hexadecimal.
+                              description: ID of the timeline.
                               maxLength: 512
                               type: string
                             inherited:
@@ -1596,6 +1596,11 @@ spec:
                 type: integer
               storedSHA256:
                 description: SHA-256 digest of the stored object.
+                maxLength: 512
+                type: string
+              timelineID:
+                description: ID of the backup's timeline, if it differs from clusterID. A copy of the volumes starts
+                  such a timeline.
                 maxLength: 512
                 type: string
               url:
@@ -2407,7 +2412,7 @@ spec:
                               maxLength: 512
                               type: string
                             clusterID:
-                              description: etcd's cluster ID in hexadecimal.
+                              description: ID of the timeline.
                               maxLength: 512
                               type: string
                             inherited:
@@ -2457,7 +2462,7 @@ spec:
                               maxLength: 512
                               type: string
                             clusterID:
-                              description: etcd's cluster ID in hexadecimal.
+                              description: ID of the timeline.
                               maxLength: 512
                               type: string
                             inherited:
@@ -2595,7 +2600,8 @@ spec:
                       description: Whether the cluster was hibernated before this window, so that the gap is expected.
                       type: boolean
                     clusterID:
-                      description: etcd's cluster ID in hexadecimal. Every restore and quorum recovery changes it.
+                      description: ID of the timeline. It is etcd's cluster ID in hexadecimal, unless the cluster
+                        runs on a copy of its volumes.
                       maxLength: 512
                       type: string
                     end:
@@ -6972,7 +6978,7 @@ spec:
                   ID: the members switched to the data of this request. ID/rollback: the request was rolled back.
                   ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the
                   cluster had this etcd cluster ID before. ID.REVISION/source: a backup of that cluster was restored.
-                  ID.REVISION.TIME/lost: etcd was found behind that backup''s revision. The list is also stored
+                  TIMELINE.ID.TIME/timeline: a copy of the volumes started a new timeline. The list is also stored
                   on the members'' PersistentVolumeClaims.'
                 items:
                   maxLength: 512

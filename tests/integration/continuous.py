@@ -36,7 +36,6 @@ from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.scheduled_names import scheduled_name
 from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER, scratch_containers
 from etcd_operator.core.catalog.selection import Query
@@ -163,8 +162,9 @@ class Lab:
         connect: Callable[[], BackupStore] | None = None,
         history: tuple[str, ...] = (),
         tag_key: str = "d1",
+        diverges: bool = False,
     ) -> AsyncIterator[Recorder]:
-        """Run a recorder, and wait until it has caught up."""
+        """Run a recorder, and wait until it has caught up or has found that etcd has another history."""
         task = RecorderTask(
             namespace="ns",
             schedule=SCHEDULE,
@@ -179,11 +179,12 @@ class Lab:
         running = Recorder(task, connect or (lambda: self.store), clock)
 
         async def is_current() -> bool:
-            return running.report().idle is not None
+            return running.report().idle is not None or bool(running.report().diverged_timeline)
 
         async with _running(running.run()):
             await until(is_current)
             yield running
+            assert bool(running.report().diverged_timeline) == diverges, running.report().problem
 
     async def wait_until_stored(self, revision: int = 0) -> int:
         """Wait until the store has the revision, or else the present one, and return it."""
@@ -194,10 +195,6 @@ class Lab:
 
         await until(is_stored)
         return revision
-
-    async def stored_lost_revisions(self) -> list[int]:
-        recording = await read_recording(self.store, SCHEDULE)
-        return [lost.revision for lost in lost_revisions(marker.entry for marker in recording.history)]
 
     async def back_up(self, schedule: str = SCHEDULE) -> BackupManifest:
         self.backup_count += 1

@@ -84,7 +84,11 @@ def make_applied(*, cluster_id: str | None = "", bootstrap_id: str = BOOTSTRAP_I
     if cluster_id is None:
         return applied
     member_records = {
-        member: MemberRecord(directory_id=bootstrap_id, member_id=f"{member_id(applied, member):x}")
+        member: MemberRecord(
+            directory_id=bootstrap_id,
+            member_id=f"{member_id(applied, member):x}",
+            claim="" if applied.in_memory else f"uid-PersistentVolumeClaim-data-{member}",
+        )
         for member in applied.members
     }
     return replace(
@@ -336,6 +340,7 @@ def claim(applied: AppliedCluster, member: str, *, phase: str = "Bound", **annot
         n.CLUSTER_ID: applied.cluster_id,
         n.MEMBER_ID: f"{member_id(applied, member):x}",
         n.MEMBER_STATE: "member",
+        n.CLAIM_UID: f"uid-PersistentVolumeClaim-data-{member}",
         n.DIRECTORY_ID_ANNOTATION: applied.bootstrap_id,
         n.MEMBERS: ",".join(applied.members),
         n.ETCD_VERSION: applied.spec.version,

@@ -121,6 +121,8 @@ class EtcdBackupStatus(ResourceStatus):
     """Time until which S3 Object Lock prevents the deletion of the stored backup, as reported when it was saved."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd's cluster ID in hexadecimal, as etcdctl prints it."""
+    timeline_id: Annotated[ShortText | None, Field(alias="timelineID")] = None
+    """ID of the backup's timeline, if it differs from clusterID. A copy of the volumes starts such a timeline."""
     etcd_version: ShortText | None = None
     """etcd version that produced the snapshot."""
     member: ShortText | None = None
@@ -180,3 +182,8 @@ class EtcdBackup(CustomResource):
     def location(self) -> BackupLocation:
         """Location that the backup is written to and can be restored from."""
         return BackupLocation(store=self.spec.store, name=self.metadata.name)
+
+    @property
+    def timeline_id(self) -> str:
+        """The ID of the backup's timeline, or "" until it is stored."""
+        return self.status.timeline_id or self.status.cluster_id or ""

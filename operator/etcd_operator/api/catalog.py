@@ -12,7 +12,7 @@ class StoredPoint(ApiModel):
     """The last point that can be restored from a history or a backup."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]
-    """etcd's cluster ID in hexadecimal."""
+    """ID of the timeline."""
     last_time: Time
     """Last time at which the history is known to have existed."""
     time: Time

@@ -23,7 +23,7 @@ class RestoreWindow(ApiModel):
     """A period in which every moment can be restored."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]
-    """etcd's cluster ID in hexadecimal. Every restore and quorum recovery changes it."""
+    """ID of the timeline. It is etcd's cluster ID in hexadecimal, unless the cluster runs on a copy of its volumes."""
     start: Time
     """Earliest time that can be restored."""
     end: Time | None = None

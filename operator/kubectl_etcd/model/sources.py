@@ -20,7 +20,7 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.restorable import accepted_entries
-from etcd_operator.core.backup.restore_history import forks, former_cluster_ids
+from etcd_operator.core.backup.restore_history import forks, former_timeline_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.store_access import store_identity, store_url
 from etcd_operator.core.catalog.consent import is_related
@@ -264,11 +264,11 @@ def _ends(
 
 
 def _end_of(backup: EtcdBackup) -> _End:
-    return _End(time=taken_at(backup), cluster_id=backup.status.cluster_id or "", revision=backup.status.revision)
+    return _End(time=taken_at(backup), cluster_id=backup.timeline_id, revision=backup.status.revision)
 
 
 def _is_undone(end: _End, known: KnownCluster) -> bool:
     """Whether the user has replaced this data with a restore."""
     limits = (fork.revision for fork in forks(known.history) if fork.parent == end.cluster_id)
     is_kept = any(limit is None or (end.revision is not None and end.revision <= limit) for limit in limits)
-    return end.cluster_id in former_cluster_ids(known.history) and not is_kept
+    return end.cluster_id in former_timeline_ids(known.history) and not is_kept

@@ -91,7 +91,7 @@ def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server
     assert etcd.read("writer") == "original"
 
 
-def test_copy_of_the_volumes_is_told_from_a_reinstalled_operator(etcd: Etcd, s3: S3Server) -> None:
+def test_another_site_is_told_from_a_reinstalled_operator(etcd: Etcd, s3: S3Server) -> None:
     source: Manifest = {"store": store_of(etcd, s3)}
     apply_s3_secrets(etcd, s3)
     etcd.create(members=1)
@@ -115,9 +115,6 @@ def test_copy_of_the_volumes_is_told_from_a_reinstalled_operator(etcd: Etcd, s3:
     etcd.cluster.delete("etcdbackups", etcd.namespace, "original")
     apply_backup(etcd, "original", source["store"])
     assert "The store already has backup original" in wait_backup_state(etcd, "original", "Failed")["message"]
-    back_up("copy")
-    message = restore_latest("other-site", "Failed")["message"]
-    assert re.search(r"copies of the same volumes.* from.name copy .* from.name original ", message), message
 
 
 def replace_site_ids(etcd: Etcd, *namespaces: str) -> None:

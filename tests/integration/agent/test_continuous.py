@@ -22,14 +22,17 @@ from etcd_operator.agent.catalog.listing import print_catalog
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous import recorder
 from etcd_operator.agent.continuous.prune import prune
+from etcd_operator.agent.continuous.recorder import Recorder
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import read_recording
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.api.store import Store
 from etcd_operator.clients.etcd.history import HistoryReader
+from etcd_operator.core.backup.restore_history import TimelineStart
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
+from etcd_operator.core.continuous.segments import cluster_id_of
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
@@ -409,25 +412,35 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
     assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
 
-async def test_recorder_reports_a_rolled_back_volume(lab: Lab) -> None:
-    async with lab.recording() as recorder:
+async def wait_for_divergence(recorder: Recorder) -> str:
+    async def has_noticed() -> bool:
+        return bool(recorder.report().diverged_timeline)
+
+    await until(has_noticed)
+    return recorder.report().diverged_timeline
+
+
+async def last_stored_revision(lab: Lab) -> int:
+    return max(span.last_revision for span in (await read_recording(lab.store, SCHEDULE)).spans)
+
+
+async def test_recording_of_a_rolled_back_volume_continues_only_in_a_new_timeline(lab: Lab) -> None:
+    async with lab.recording(diverges=True) as recorder:
         await record_abandoned_history(lab)
         recorded = await lab.wait_until_stored()
-        assert not recorder.report().lost_revisions
+        assert not recorder.report().diverged_timeline
         await lab.roll_back_volume()
+        cluster_id = cluster_id_of(await wait_for_divergence(recorder))
+        for number in range(5):
+            await lab.put(b"new-%d" % number)
+        await asyncio.sleep(2.1)  # The recorder connects again twice.
+    assert await last_stored_revision(lab) == recorded
 
-        async def has_noticed() -> bool:
-            return bool(recorder.report().lost_revisions)
-
-        await until(has_noticed)
-    assert await lab.stored_lost_revisions() == [recorded]
-
-    for number in range(5):
-        await lab.put(b"new-%d" % number)
-    async with lab.recording():  # Its successor must not join the histories either.
-        await lab.wait_until_stored()
+    start = TimelineStart(timeline_id="b2", cluster_id=cluster_id, time=datetime.now(UTC))
+    async with lab.recording(history=(start.entry,)):
+        last = await lab.wait_until_stored(await lab.put(b"after"))
     recording = await read_recording(lab.store, SCHEDULE)
-    assert recording.reach(recording.spans[0].timeline, 1) == recorded
+    assert (recording.last_revision(f"ns.{cluster_id}"), recording.last_revision("ns.b2")) == (recorded, last)
 
 
 async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: Lab) -> None:
@@ -437,13 +450,9 @@ async def test_new_recorder_notices_a_rollback_although_etcd_has_caught_up(lab: 
     await lab.roll_back_volume()
     for number in range(5):
         await lab.put(b"new-%d" % number)
-    async with lab.recording():
-        await lab.wait_until_stored()
-    recording = await read_recording(lab.store, SCHEDULE)
-    assert (recording.reach(recording.spans[0].timeline, 1), await lab.stored_lost_revisions()) == (
-        recorded,
-        [recorded],
-    )
+    async with lab.recording(diverges=True) as recorder:
+        await wait_for_divergence(recorder)
+    assert await last_stored_revision(lab) == recorded
 
 
 async def test_new_recorder_notices_a_rollback_after_which_another_key_was_deleted(lab: Lab) -> None:
@@ -455,9 +464,9 @@ async def test_new_recorder_notices_a_rollback_after_which_another_key_was_delet
     await lab.roll_back_volume()
     await lab.delete(b"second")
     await lab.put(b"new")
-    async with lab.recording():
-        await lab.wait_until_stored()
-    assert await lab.stored_lost_revisions() == [recorded]
+    async with lab.recording(diverges=True) as recorder:
+        await wait_for_divergence(recorder)
+    assert await last_stored_revision(lab) == recorded
 
 
 @pytest.mark.parametrize("lab", VERSIONS, indirect=True)
@@ -479,7 +488,6 @@ async def test_recording_continues_after_a_compaction_at_a_deletion(lab: Lab, en
     last = await lab.put(b"after")
     async with lab.recording():
         await lab.wait_until_stored()
-    assert await lab.stored_lost_revisions() == []
     assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
@@ -492,14 +500,13 @@ async def test_new_recorder_takes_no_compaction_for_a_rollback(lab: Lab) -> None
             recorded = await lab.wait_until_stored()
         await lab.compact(recorded)
         await lab.write_randomly(source, 5)
-    assert await lab.stored_lost_revisions() == []
 
 
-async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_recorder_that_missed_a_rollback_notices_it(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     async def is_unreachable(_: object) -> tuple[int, int]:
         raise EtcdError(ErrorKind.UNAVAILABLE, "no route")
 
-    async with lab.recording():
+    async with lab.recording(diverges=True) as recorder:
         await record_abandoned_history(lab)
         recorded = await lab.wait_until_stored()
         with monkeypatch.context() as patches:
@@ -507,10 +514,8 @@ async def test_recorder_that_missed_a_rollback_leaves_a_gap(lab: Lab, monkeypatc
             await lab.roll_back_volume()
             for number in range(5):
                 await lab.put(b"new-%d" % number)
-        await lab.wait_until_stored()
-    recording = await read_recording(lab.store, SCHEDULE)
-    assert recording.reach(recording.spans[0].timeline, 1) == recorded
-    assert await lab.stored_lost_revisions() == [recorded]
+        await wait_for_divergence(recorder)
+    assert await last_stored_revision(lab) == recorded
 
 
 def nested(operation: rpc.RequestOp) -> rpc.RequestOp:

@@ -54,7 +54,6 @@ async def assert_restorable_from_next_base(lab: Lab) -> None:
     await lab.back_up()
     last = await lab.wait_until_stored(await lab.put(b"after the gap"))
     assert await lab.restore_to(Target(revision=last)) == await lab.contents(last)
-    assert await lab.stored_lost_revisions() == []
 
 
 # --- A backup only reads
@@ -106,7 +105,6 @@ async def test_revoking_all_leases_is_an_ordinary_write(lab: Lab) -> None:
         for lease_id in await lab.leases():
             await lab.revoke(lease_id)
         last = await lab.wait_until_stored(await lab.put(b"later"))
-    assert await lab.stored_lost_revisions() == []
     assert await lab.restore_to(Target()) == await lab.contents(last)
 
 
@@ -120,7 +118,6 @@ async def test_recorder_catches_up_on_a_deletion_of_all_keys(lab: Lab, has_authe
     await lab.call(rpc.KVStub, "DeleteRange", rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
     async with lab.recording():
         await lab.wait_until_stored()
-    assert await lab.stored_lost_revisions() == []
     assert await lab.restore_to(Target(revision=before)) == await lab.contents(before)
 
 

@@ -41,6 +41,7 @@ class Backup:
     version: str = "3.7.3"
     size_bytes: int = 0
     cluster_id: str = ""
+    timeline_id: str | None = None
     #: The digest of the snapshot. If it is empty, staging pods report the name of the backup instead.
     sha256: str = ""
     #: What the download has reported of the backup's restore history.
@@ -129,7 +130,7 @@ def run_staging_pod(pod: Manifest, volume: Volume, etcd: Etcd, backups: Backups,
         result = {"revision": backup.revision, "latest_revision": backup.revision, "keys": len(backup.entries)}
         result |= {"etcd_version": backup.version, "auth_enabled": backup.auth_enabled}
         result |= {"snapshot_sha256": backup.sha256 or name, "cluster_id": backup.cluster_id}
-        result |= {"inherited": backup.inherited}
+        result |= {"inherited": backup.inherited, "timeline_id": backup.timeline_id}
     else:
         source = _old_data(commands["source"], volume, etcd)
         if any(source is item for item in backups.unreadable_data):

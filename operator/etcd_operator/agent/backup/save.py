@@ -28,7 +28,7 @@ from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import encode_missing, present_backups
-from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids
+from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids, timeline_id_of
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
@@ -171,9 +171,8 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
 async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dict[str, Any]:
     """Add "missing" and "catalog" to the result, as far as the store can be listed. This never fails the backup."""
     result = {name: value for name, value in result.items() if name != "members"}  # The status does not need them.
-    cluster = KnownCluster(
-        key=f"{task.namespace}/{task.cluster}", cluster_id=task.cluster_id, history=tuple(task.history)
-    )
+    timeline_id = timeline_id_of(task.cluster_id, task.history)
+    cluster = KnownCluster(key=f"{task.namespace}/{task.cluster}", cluster_id=timeline_id, history=tuple(task.history))
     try:
         async with asyncio.timeout(SURVEY_TIMEOUT_SECONDS):
             files = await store.list()

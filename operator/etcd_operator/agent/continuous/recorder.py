@@ -3,6 +3,7 @@
 The recorder has no state apart from the store, and only ever adds files. It can therefore be killed at any time, and
 several can run at once. It follows the cluster through restores, because it reads the timeline from etcd.
 After each restore, the operator also replaces it with one that stores where the new timeline comes from.
+If etcd turns out to have another history than the store, the recorder reports that, and waits to be replaced.
 """
 
 import asyncio
@@ -23,35 +24,19 @@ from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
 from etcd_operator.agent.store.backends import open_store
-from etcd_operator.agent.store.catalog import select_schedules_of
 from etcd_operator.agent.store.errors import ObjectLockedError, StoreError
 from etcd_operator.agent.store.interface import BackupStore
-from etcd_operator.agent.store.segments import read_recording, recording_schedules, stored_name
+from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.history import MAX_BACKLOG_REVISIONS, Change, HistoryReader, ResponseTooLargeError
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
-from etcd_operator.core.backup.restore_history import (
-    LostRevision,
-    latest_lost_revisions,
-    lost_revisions,
-    site_ids,
-    sites,
-)
+from etcd_operator.core.backup.restore_history import timeline_id_of
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.catalog.timelines import KnownCluster
-from etcd_operator.core.catalog.volume_copies import recording_sites
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
-from etcd_operator.core.continuous.segments import (
-    HistoryMarker,
-    Recording,
-    Segment,
-    Span,
-    cluster_id_of,
-    from_milliseconds,
-    timeline_of,
-)
+from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
@@ -127,10 +112,7 @@ class Recorder:
         self._has_uploaded = asyncio.Event()
         #: The end of the last gap that a response over the limit has caused. It may be that large revision itself.
         self._oversized_revision = 0
-        #: The history entries of the recorded revisions that etcd has lost.
-        self._lost_entries: set[str] = set()
-        #: The etcd cluster IDs that another Kubernetes cluster records in this store.
-        self._foreign_ids: set[str] = set()
+        self._diverged_timeline = ""
         self._etcd_problem = ""
         self._store_problem = ""
         self._upload_started_ms = 0
@@ -147,7 +129,7 @@ class Recorder:
             idle=idle if complete_ms else None,
             lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
             problem=self._store_problem or self._describe_slow_upload() or self._etcd_problem,
-            lost_revisions=latest_lost_revisions(self._lost_entries),
+            diverged_timeline=self._diverged_timeline,
         )
 
     def _describe_slow_upload(self) -> str:
@@ -199,8 +181,7 @@ class Recorder:
         tls = read_tls_identity(Path(self._task.certificate)) if self._task.certificate else None
         async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
             cluster_id, revision = await reader.head()
-            timeline = timeline_of(self._task.namespace, hex_id(cluster_id))
-            cutter = self._cutter_for(timeline, await reader.oldest_revision(revision), revision)
+            cutter = self._cutter_for(cluster_id, await reader.oldest_revision(revision), revision)
             if not await reader.is_backlog_small(cluster_id, cutter.last_revision, revision):
                 cutter = self._skip_to(revision, "they are compacted, or too many to read without delaying etcd")
             has_advanced = asyncio.Event()
@@ -208,11 +189,9 @@ class Recorder:
                 tasks.create_task(self._follow(reader, cluster_id, cutter, has_advanced))
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
 
-    def _cutter_for(self, timeline: str, oldest_revision: int, revision: int) -> Cutter:
+    def _cutter_for(self, cluster_id: int, oldest_revision: int, revision: int) -> Cutter:
         """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
-        if cluster_id_of(timeline) in self._foreign_ids:
-            cause = "its volumes are a copy of those that another Kubernetes cluster records in this store"
-            raise EtcdError(ErrorKind.OTHER, f"{cause}. To record, change the store's prefix or path")
+        timeline = timeline_of(self._task.namespace, timeline_id_of(hex_id(cluster_id), self._task.history))
         if self._cutter is None or self._cutter.timeline != timeline:
             recording = self._recording_with_pending()
             # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
@@ -222,37 +201,19 @@ class Recorder:
                 timeline, recording.last_revision(timeline) or start_revision, recording.last_tag(timeline)
             )
         assert self._cutter is not None
-        recorded = self._cutter.last_revision
-        if revision < recorded:
-            self._note_loss(self._cutter)
-        if not self._is_lost(self._cutter):
-            return self._cutter
-        if revision <= recorded:  # etcd's next revisions must not follow the stored ones.
-            cause = f"it may have lost saved writes up to revision {recorded}, as after a rollback of its volumes"
-            advice = "Recording resumes once it is past that revision, or if you change the store's prefix or path"
-            raise EtcdError(ErrorKind.OTHER, f"{cause}, and is at revision {revision}. {advice}")
-        return self._skip_to(revision, f"etcd has lost revision {recorded}")
+        if revision < self._cutter.last_revision:
+            self._diverged_timeline = timeline
+        if timeline == self._diverged_timeline:  # Even once etcd has passed that revision, it has another history.
+            raise self._divergence_error(self._cutter)
+        return self._cutter
+
+    def _divergence_error(self, cutter: Cutter) -> EtcdError:
+        cause = f"it no longer has the recorded revision {cutter.last_revision}, as after a rollback of its volumes"
+        return EtcdError(ErrorKind.OTHER, f"{cause}. Recording resumes when the operator has started a new timeline")
 
     def _recording_with_pending(self) -> Recording:
         assert self._recording is not None
         return self._recording.with_spans(upload.segment.span for upload in self._pending)
-
-    def _is_lost(self, cutter: Cutter) -> bool:
-        """Whether etcd is known to have lost the last recorded revision."""
-        last = cluster_id_of(cutter.timeline), cutter.last_revision
-        return any((lost.cluster_id, lost.revision) == last for lost in lost_revisions(self._lost_entries))
-
-    def _note_loss(self, cutter: Cutter) -> None:
-        """Store that etcd has lost the last recorded revision, so that its base does not expire without consent."""
-        if self._is_lost(cutter):
-            return
-        spans = self._recording_with_pending().of_timeline(cutter.timeline)
-        until_ms = max(span.until_ms for span in (cutter.idle_span, *spans))
-        time = from_milliseconds(until_ms or self._now_ms())
-        lost = LostRevision(cluster_id=cluster_id_of(cutter.timeline), revision=cutter.last_revision, time=time)
-        self._lost_entries.add(lost.entry)
-        self._unstored_history.append(self._marker_of(lost.entry))
-        self._has_pending.set()
 
     def _marker_of(self, entry: str) -> HistoryMarker:
         return HistoryMarker(namespace=self._task.namespace, cluster=self._task.cluster, entry=entry)
@@ -324,11 +285,12 @@ class Recorder:
                 raise _BacklogError from None
 
     def _check_continuity(self, cutter: Cutter, change: Change) -> None:
-        """Raise an `EtcdError` of the kind COMPACTED unless the change continues the recorded history."""
+        """Raise an `EtcdError` unless the change continues the recorded history."""
         if cutter.is_next(change):
             return
         if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
-            self._note_loss(cutter)
+            self._diverged_timeline = cutter.timeline
+            raise self._divergence_error(cutter)
         raise EtcdError(ErrorKind.COMPACTED, f"revision {change.revision} does not continue the recorded history")
 
     async def _confirm_forever(
@@ -440,35 +402,16 @@ class Recorder:
         self._recent_spans.clear()
         try:
             recording = await read_recording(self._store, self._task.schedule)
-            self._foreign_ids = await self._find_foreign_ids(recording)
         except StoreError as error:
             await self._pause_after(error)
             return
         self._recording = recording.with_spans(self._recent_spans)
-        own_entries = (marker.entry for marker in recording.history if marker.cluster_key == self._cluster.key)
-        self._lost_entries = set(latest_lost_revisions((*own_entries, *self._lost_entries)))
-        # A marker for a foreign cluster ID would make it this site's own at the next listing.
-        entries = (entry for entry in self._task.history if self._foreign_ids.isdisjoint(sites([entry])))
-        markers = set(map(self._marker_of, (*entries, *self._lost_entries)))
+        markers = set(map(self._marker_of, self._task.history))
         self._unstored_history = sorted(markers.difference(recording.history))
         if self._unstored_history:
             self._has_pending.set()
         elif not self._pending:
             self._store_problem = ""
-
-    async def _find_foreign_ids(self, own: Recording) -> set[str]:
-        """Return the cluster IDs that another site records. Raises `StoreError`.
-
-        A replay uses the segments of all schedules, so a cluster ID that is new to this folder is looked up in theirs.
-        """
-        stored_sites = recording_sites(own, self._cluster.key)
-        if not sites(self._task.history).keys() <= stored_sites.keys():
-            others = set(await recording_schedules(self._store)) - {self._task.schedule}
-            related = await select_schedules_of(self._store, self._cluster.key, others)
-            recording = Recording.join([await read_recording(self._store, schedule) for schedule in related])
-            stored_sites = recording_sites(recording, self._cluster.key) | stored_sites
-        own_site = site_ids(self._task.history)
-        return {item for item, ids in stored_sites.items() if own_site and own_site.isdisjoint(ids)}
 
     async def _pause_after(self, error: Exception) -> None:
         print(error, flush=True)

@@ -83,7 +83,7 @@ class Timeline:
     @classmethod
     async def of_base(cls, store: SegmentStore, base: BackupManifest) -> Self:
         """List the store."""
-        return await cls._list(store, timeline_of(base.namespace, base.cluster_id), base.revision)
+        return await cls._list(store, timeline_of(base.namespace, base.timeline_id), base.revision)
 
     @classmethod
     async def of_branch(cls, store: SegmentStore, branch: Branch) -> Self:
@@ -184,7 +184,7 @@ async def locate(
         branch = await Timeline.of_branch(store, route[-1])
         return revision, await _read_arrival(branch, revision, start=route[-1].origin.revision)
     recording = Recording().with_spans(stored.span for stored in timeline.segments)
-    reach = recording.reach(timeline_of(base.namespace, base.cluster_id), base.latest_revision)
+    reach = recording.reach(timeline_of(base.namespace, base.timeline_id), base.latest_revision)
     if time is None:
         assert revision is not None, "the caller must specify a time or a revision"
         return revision, await _find_arrival(timeline, base, revision, reach)

@@ -83,7 +83,7 @@ async def _invalidating_on_damage(
     except AgentError as error:
         if error.code is ErrorCode.SEGMENT_DAMAGED:
             span = Span(
-                timeline=timeline_of(base.namespace, base.cluster_id),
+                timeline=timeline_of(base.namespace, base.timeline_id),
                 first_revision=base.latest_revision + 1,
                 last_revision=expected.revision,
                 since_ms=to_milliseconds(parse_timestamp(base.started_at)),

@@ -2,18 +2,17 @@
 
 import asyncio
 import re
-from collections.abc import Mapping, Set
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.store.errors import StoreError, is_refusal
+from etcd_operator.agent.store.errors import is_refusal
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.agent.store.segments import read_recordings
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import DATA_NAME
-from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -43,22 +42,6 @@ async def read_backups(store: BackupStore, files: Mapping[str, datetime], cache:
         backups += await asyncio.gather(*(_describe(store, name, files, name in data_times, cache) for name in batch))
     backups += [_without_manifest(name, data_times[name]) for name in data_times.keys() - names]
     return Catalog(backups=tuple(sorted(filter(None, backups), key=_position)), has_unreadable_files=None in backups)
-
-
-async def select_schedules_of(store: BackupStore, cluster: str, schedules: Set[str]) -> set[str]:
-    """Return those schedules that have a backup of the EtcdCluster "NAMESPACE/NAME". Raises `StoreError`."""
-    if not schedules:
-        return set()
-    listed = await store.list()
-    manifests = filter(None, map(_MANIFEST_NAME.fullmatch, listed))
-    files = {match[0]: listed[match[0]] for match in manifests if parse_schedule_name(match[1]) in schedules}
-    try:
-        return (await read_backups(store, files, {})).schedules_of(cluster)
-    except StoreError:
-        raise
-    except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
-        print(f"Cannot read the backups: {error!r}", flush=True)
-        return set()
 
 
 def _without_manifest(name: str, time: datetime) -> StoredBackup:

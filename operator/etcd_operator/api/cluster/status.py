@@ -273,8 +273,8 @@ class EtcdClusterStatus(ResourceStatus):
 
     ID: the members switched to the data of this request. ID/rollback: the request was rolled back. ID/abandoned: the
     request failed or was canceled before it changed any data. ID/replaced: the cluster had this etcd cluster ID before.
-    ID.REVISION/source: a backup of that cluster was restored. ID.REVISION.TIME/lost: etcd was found behind that
-    backup's revision. The list is also stored on the members' PersistentVolumeClaims.
+    ID.REVISION/source: a backup of that cluster was restored. TIMELINE.ID.TIME/timeline: a copy of the volumes
+    started a new timeline. The list is also stored on the members' PersistentVolumeClaims.
     """
     internal: ClusterInternal = Field(default_factory=ClusterInternal)
     """Working state of the operator. Do not use it: its fields can change in any release."""

@@ -45,6 +45,10 @@ class Observer:
         if observed.is_finished:
             return observed
         observed = await self._with_job(observed, "save")
+        if observed.job:
+            cluster = await self._cache.get(ETCDCLUSTERS, backup.metadata.namespace, backup.spec.cluster_ref.name)
+            history = KubeObject(cluster or {}).status.get("restoreHistory") or ()
+            observed = replace(observed, cluster_history=tuple(history))
         with suppress(TooLarge):  # Another object must not prevent a backup.
             if observed.job is None and observed.cluster:
                 return await self._with_earlier_backups(observed)

@@ -177,9 +177,9 @@ def build_remove_job(backup: EtcdBackup, cluster: EtcdCluster | None, *, image: 
 def _prune_task(backup: EtcdBackup) -> PruneTask | None:
     """Return the segments that the backup's schedule has released, or None."""
     revision, schedule = backup.metadata.annotations.get(PRUNE_SEGMENTS, ""), parse_schedule_name(backup.metadata.name)
-    if not (re.fullmatch("[0-9]{1,19}", revision) and schedule and backup.status.cluster_id):
+    if not (re.fullmatch("[0-9]{1,19}", revision) and schedule and backup.timeline_id):
         return None
-    timeline = timeline_of(backup.metadata.namespace, backup.status.cluster_id)
+    timeline = timeline_of(backup.metadata.namespace, backup.timeline_id)
     return PruneTask(schedule=schedule, timeline=timeline, revision=int(revision))
 
 

@@ -14,12 +14,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.controllers.backup.resources import CONTAINER, expected_backups
 from etcd_operator.core.backup.identity import stored_backup_id
 from etcd_operator.core.backup.presence import decode_presence
-from etcd_operator.core.backup.restore_history import (
-    cluster_id_entries,
-    latest_lost_revisions,
-    request_entries,
-    split_history,
-)
+from etcd_operator.core.backup.restore_history import cluster_id_entries, request_entries
 from etcd_operator.core.helper.progress import ProgressReport, TaskProgress
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import (
@@ -31,7 +26,7 @@ from etcd_operator.core.helper.status import (
     helper_status,
     task_containers,
 )
-from etcd_operator.core.kube.names import RESTORE_HISTORY, STALL_MESSAGE, Manifest
+from etcd_operator.core.kube.names import STALL_MESSAGE, Manifest
 from etcd_operator.core.kube.views import KubeObject, ObjectCondition, Pod
 from etcd_operator.core.kube.warning_events import WarningEvent
 from etcd_operator.core.problem import sentences
@@ -70,6 +65,8 @@ class Observation:
     used_by: str = ""
     #: For a terminating backup: the Job that saves it. `job` is then the Job that deletes it.
     save_job: KubeObject | None = None
+    #: While the Job exists: the restore history that the EtcdCluster has now.
+    cluster_history: tuple[str, ...] = ()
     #: The Job, and its pods from the oldest to the newest.
     job: KubeObject | None = None
     pods: tuple[Pod, ...] = ()
@@ -202,10 +199,7 @@ class Observation:
     def history(self) -> frozenset[str]:
         """The history entries that a new backup stores."""
         history = (self.cluster.status.restore_history if self.cluster else None) or ()
-        # A schedule passes on the lost revisions that its recorder has found.
-        annotated = split_history(self.backup.metadata.annotations.get(RESTORE_HISTORY, ""))
-        lost = latest_lost_revisions((*history, *annotated))
-        return cluster_id_entries(history).union(request_entries(history), lost, self.accepted)
+        return cluster_id_entries(history).union(request_entries(history), self.accepted)
 
     @property
     def backup_id(self) -> str:

@@ -238,6 +238,7 @@ def _details_from_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
         "duration": format_age(int((completed_at - started_at).total_seconds())),
         "locked_until": datetime.fromisoformat(result["locked_until"]) if "locked_until" in result else None,
         "cluster_id": result["cluster_id"],
+        "timeline_id": result.get("timeline_id"),
         "etcd_version": result["etcd_version"],
         "member": result["member"],
         "keys": result["keys"],

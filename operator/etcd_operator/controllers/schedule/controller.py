@@ -24,6 +24,7 @@ from etcd_operator.controllers.schedule.plan.recorder import (
     next_report_seconds,
     not_recording,
     plan_recorder,
+    report_divergence,
     stop_unwanted_recorder,
 )
 from etcd_operator.controllers.schedule.plan.replay_check import not_tested, plan_replay_test
@@ -96,7 +97,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         if plan.steps or observed.store_check or prunable or refuted_backups(observed):
             return None
         test = plan_replay_test(observed)
-        if plan_recorder(observed) or test.steps:
+        if plan_recorder(observed) or report_divergence(observed) or test.steps:
             return None
         recording_problem = find_recording_problem(observed)
         status = build_status(observed, timetable, plan.problem, recording_problem, test.problem, pause)
@@ -150,7 +151,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         """Advance the recorder and the test of its segments, and return the problem of each."""
         recording_problem, test = find_recording_problem(observed), plan_replay_test(observed)
         try:
-            await executor.execute(plan_recorder(observed))
+            await executor.execute((*report_divergence(observed), *plan_recorder(observed)))
         except RejectedError as rejected:
             recording_problem = not_recording(rejected.problem.message)
         try:

@@ -5,7 +5,7 @@ etcd cluster ID, because every restore, rollback, quorum recovery and migration 
 """
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.core.backup.restore_history import lineage
+from etcd_operator.core.backup.restore_history import lineage, timeline_id_of
 
 
 def cluster_lineage(status: EtcdClusterStatus) -> frozenset[str]:
@@ -13,3 +13,8 @@ def cluster_lineage(status: EtcdClusterStatus) -> frozenset[str]:
     if status.bootstrap is None:
         return frozenset()
     return lineage(status.bootstrap.cluster_id, status.restore_history or ())
+
+
+def cluster_timeline_id(status: EtcdClusterStatus) -> str:
+    """Return the ID of the timeline of `status.clusterID`, or "" if the cluster has not reported one."""
+    return timeline_id_of(status.cluster_id or "", status.restore_history or ())

@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.backup.restore_history import timeline_id_of
 from etcd_operator.core.helper.protocol import data_name
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
@@ -93,6 +94,10 @@ class BackupManifest:
         return f"{self.namespace}/{self.cluster}"
 
     @property
+    def timeline_id(self) -> str:
+        return timeline_id_of(self.cluster_id, self.history)
+
+    @property
     def precedes_fork(self) -> bool:
         """Whether it is the safety snapshot of an EtcdRestore. After an EtcdKeyRestore, the timeline continues."""
         return self.safety_snapshot and not self.name[:-KEY_SNAPSHOT_ID_CHARS].endswith(KEY_SNAPSHOT_INFIX)
@@ -100,7 +105,8 @@ class BackupManifest:
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. Those that may not fit are omitted."""
         omitted = ("recipients", "history")
-        return {name: value for name, value in asdict(self).items() if name not in omitted}
+        result = {name: value for name, value in asdict(self).items() if name not in omitted}
+        return result if self.timeline_id == self.cluster_id else {**result, "timeline_id": self.timeline_id}
 
     def to_json(self) -> str:
         """Serialize the manifest with a digest of its fields."""

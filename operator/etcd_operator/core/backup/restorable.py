@@ -40,7 +40,7 @@ STALLED_BACKUP_REASONS = (
 
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
     """Return the user's decision that this backup supersedes all earlier data, if the backup is annotated with one."""
-    cluster_id, time = backup.status.cluster_id, backup.status.started_at
+    cluster_id, time = backup.timeline_id, backup.status.started_at
     if cluster_id and time and _is_accepted(backup):
         return Acceptance(cluster_id=cluster_id, time=time)
     return None
@@ -63,7 +63,7 @@ def contents_of(backup: EtcdBackup) -> Contents:
     ages = backup.status.internal.key_ages
     return Contents(
         name=backup.metadata.name,
-        cluster_id=backup.status.cluster_id or "",
+        cluster_id=backup.timeline_id,
         keys=backup.status.keys,
         revision=backup.status.revision,
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,

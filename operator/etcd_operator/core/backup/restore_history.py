@@ -6,18 +6,20 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 - `ID`: the members were switched to the data of this request.
 - `ID/rollback`: the request was rolled back.
 - `ID/abandoned`: the request failed or was canceled before it changed any data.
-- `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID earlier.
+- `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID or timeline ID earlier.
 - `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
 - `CHILD.PARENT_REVISION.REVISION.CHECKSUM/origin`: the `Origin` of a fork.
 - `CLUSTER_ID/source`: a restored backup descends from this etcd cluster.
-- `CLUSTER_ID.TIME/accepted`: an `Acceptance`.
-- `CLUSTER_ID.REVISION.TIME/lost`: a `LostRevision`.
+- `TIMELINE_ID.TIME/accepted`: an `Acceptance`.
+- `TIMELINE_ID.CLUSTER_ID.TIME/timeline`: a `TimelineStart`.
+
+A timeline's ID is the etcd cluster ID, unless a `TimelineStart` has replaced it. PARENT and CHILD are timeline IDs.
 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
 from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
 
-Only a store has the entries `CLUSTER_ID.SITE/site`. SITE is a Kubernetes cluster that has had that data. It consists of
-IDs with dots between them, each of which exists in no other Kubernetes cluster. See `clients.kube.site`.
+Only a store has the entries `TIMELINE_ID.SITE/site`. SITE is a Kubernetes cluster that has had that data. It consists
+of IDs with dots between them, each of which exists in no other Kubernetes cluster. See `clients.kube.site`.
 """
 
 import re
@@ -32,20 +34,18 @@ REPLACED_SUFFIX = "/replaced"
 SOURCE_SUFFIX = "/source"
 ACCEPTED_SUFFIX = "/accepted"
 ORIGIN_SUFFIX = "/origin"
-LOST_SUFFIX = "/lost"
+TIMELINE_SUFFIX = "/timeline"
 SITE_SUFFIX = "/site"
 UNKNOWN_PARENT_PREFIX = "unknown-"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
 #: Each backup passes on this many acceptances from the annotations of earlier ones.
 MAX_ACCEPTANCES = 16
-#: Each backup and each report of a recorder has up to this many lost revisions.
-MAX_LOST_REVISIONS = 16
 #: Inherited entries return in the termination message of a staging pod, which has 4,096 bytes for all results.
 MAX_REQUEST_ENTRIES_BYTES = 2000
 MAX_INHERITED_ANCESTORS = 16
 
-_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted|origin|lost))?")
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted|origin|timeline))?")
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
 _REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
 _GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
@@ -53,7 +53,7 @@ _CLUSTER_ID = re.compile(rf"[0-9a-f]{{1,16}}|{UNKNOWN_PARENT_PREFIX}[0-9a-z]{{1,
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
 _ACCEPTANCE = re.compile(rf"([^.]+)\.(\d{{1,11}}){ACCEPTED_SUFFIX}", re.ASCII)
 _ORIGIN = re.compile(rf"([^.]+)\.(\d{{1,19}})\.(\d{{1,19}})\.(\d{{1,10}}){ORIGIN_SUFFIX}", re.ASCII)
-_LOST_REVISION = re.compile(rf"([0-9a-f]{{1,16}})\.(\d{{1,19}})\.(\d{{1,11}}){LOST_SUFFIX}", re.ASCII)
+_TIMELINE_START = re.compile(rf"([0-9a-f]{{1,16}})\.([0-9a-f]{{1,16}})\.(\d{{1,11}}){TIMELINE_SUFFIX}", re.ASCII)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -120,19 +120,16 @@ class Acceptance:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class LostRevision:
-    """A revision that an etcd cluster had at `time`, and later lacked, as after a rollback of its volumes.
+class TimelineStart:
+    """The start of a timeline without a parent, because the etcd cluster runs on a copy of its earlier volumes."""
 
-    The revision and the time are those of a backup, or of the end of a recording.
-    """
-
+    timeline_id: str
     cluster_id: str
-    revision: int
     time: datetime
 
     @property
     def entry(self) -> str:
-        return f"{self.cluster_id}.{self.revision}.{int(self.time.timestamp())}{LOST_SUFFIX}"
+        return f"{self.timeline_id}.{self.cluster_id}.{int(self.time.timestamp())}{TIMELINE_SUFFIX}"
 
 
 def split_history(text: str) -> frozenset[str]:
@@ -169,10 +166,37 @@ def source_cluster_ids(history: Iterable[str]) -> frozenset[str]:
 def lineage(cluster_id: str, history: Iterable[str]) -> frozenset[str]:
     """Return the etcd cluster IDs that data descends from, given its current ID and its restore history.
 
-    These are the current ID, the former ones, and those of the backups that were restored.
+    These are the current ID, the former ones, and those of the backups that were restored. The IDs of their timelines
+    are included.
     """
     entries = tuple(history)
-    return former_cluster_ids(entries) | source_cluster_ids(entries) | {cluster_id}
+    started = {item for start in timeline_starts(entries) for item in (start.timeline_id, start.cluster_id)}
+    return former_cluster_ids(entries) | source_cluster_ids(entries) | started | {cluster_id}
+
+
+def timeline_starts(history: Iterable[str]) -> list[TimelineStart]:
+    """Return the starts of timelines in a history, oldest first."""
+    starts = (
+        TimelineStart(timeline_id=match[1], cluster_id=match[2], time=datetime.fromtimestamp(int(match[3]), UTC))
+        for match in filter(None, map(_TIMELINE_START.fullmatch, history))
+    )
+    return sorted(starts, key=lambda start: (start.time, start.timeline_id))
+
+
+def timeline_id_of(cluster_id: str, history: Iterable[str]) -> str:
+    """Return the ID of the last timeline that this etcd cluster has had, according to one cluster's history."""
+    own = [start for start in timeline_starts(history) if start.cluster_id == cluster_id]
+    return own[-1].timeline_id if own else cluster_id
+
+
+def replaced_entries(cluster_id: str, history: Iterable[str]) -> set[str]:
+    """Return the entries for a cluster that gives up this etcd cluster ID, and with it the present timeline."""
+    return {item + REPLACED_SUFFIX for item in (cluster_id, timeline_id_of(cluster_id, history))}
+
+
+def former_timeline_ids(history: Collection[str]) -> frozenset[str]:
+    """Return the timelines that the cluster has replaced. Replacing a copy of the volumes does not end the original."""
+    return former_cluster_ids(history).difference(start.cluster_id for start in timeline_starts(history))
 
 
 def restored_revision(history: Iterable[str], cluster_id: str) -> int | None:
@@ -232,20 +256,6 @@ def acceptances(history: Iterable[str]) -> list[Acceptance]:
     ]
 
 
-def lost_revisions(history: Iterable[str]) -> list[LostRevision]:
-    """Return the lost revisions in a history, in the order of its entries."""
-    return [
-        LostRevision(cluster_id=match[1], revision=int(match[2]), time=datetime.fromtimestamp(int(match[3]), UTC))
-        for match in filter(None, map(_LOST_REVISION.fullmatch, history))
-    ]
-
-
-def latest_lost_revisions(history: Iterable[str]) -> tuple[str, ...]:
-    """Return the entries of the last `MAX_LOST_REVISIONS` lost revisions, oldest first."""
-    latest = sorted(set(lost_revisions(history)), key=lambda lost: (lost.time, lost.entry))[-MAX_LOST_REVISIONS:]
-    return tuple(lost.entry for lost in latest)
-
-
 def latest_acceptances(history: Iterable[str]) -> tuple[str, ...]:
     """Return the entry of the last acceptance of each etcd cluster. It covers the earlier ones."""
     by_cluster = {choice.cluster_id: choice for choice in sorted(acceptances(history), key=lambda choice: choice.time)}
@@ -262,7 +272,7 @@ def _sources(history: Iterable[str]) -> Iterator[tuple[str, str]]:
 
 def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
     """Return the entries that relate etcd cluster IDs to each other."""
-    suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX, ORIGIN_SUFFIX)
+    suffixes = (REPLACED_SUFFIX, SOURCE_SUFFIX, ACCEPTED_SUFFIX, ORIGIN_SUFFIX, TIMELINE_SUFFIX)
     return frozenset(entry for entry in history if entry.endswith(suffixes))
 
 

@@ -13,11 +13,8 @@ from itertools import pairwise
 
 from etcd_operator.core.backup.key_ages import RANKS, KeyAges
 from etcd_operator.core.backup.restore_history import (
-    LostRevision,
-    forks,
-    former_cluster_ids,
+    former_timeline_ids,
     lineage,
-    lost_revisions,
     restored_revision,
     source_cluster_ids,
 )
@@ -61,7 +58,7 @@ class Contents:
         if earlier.cluster_id == self.cluster_id:
             return True
         # The history has no order, so any foreign backup may have been restored last.
-        former_ids, source_ids = former_cluster_ids(self.history), source_cluster_ids(self.history)
+        former_ids, source_ids = former_timeline_ids(self.history), source_cluster_ids(self.history)
         foreign_sources = source_ids - former_ids - lineage(earlier.cluster_id, earlier.history)
         return earlier.cluster_id in former_ids | source_ids and not foreign_sources
 
@@ -79,12 +76,6 @@ class Contents:
             return False
         is_comparable = self.completed_at < later.started_at and later.is_confirmed and not self.is_corrupt
         return is_comparable and self.cluster_id == later.cluster_id and self.revision > later.revision
-
-    def precedes(self, lost: LostRevision) -> bool:
-        """Return whether this backup was taken from that etcd cluster before it lost the revision."""
-        if self.cluster_id != lost.cluster_id or self.started_at is None or self.is_corrupt:
-            return False
-        return self.started_at <= lost.time and lost.entry not in self.history
 
     @property
     def permanent_keys(self) -> int | None:
@@ -132,8 +123,6 @@ class Succession:
     #: The best of the held backups for each etcd cluster ID, oldest first. Each loss of most keys and each rollback
     #: of the volumes starts a new count. The last backup before a rollback is included. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
-    #: Names of backups that are held only because of a rollback of the volumes.
-    only_rolled_back: frozenset[str] = frozenset()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
     #: Names of backups that later comparisons depend on. They must not expire.
@@ -185,32 +174,9 @@ def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -
             best.add(part[-1])
     return Succession(
         held=tuple(backup for backup in series if backup in best),
-        only_rolled_back=frozenset(rolled_back - with_lost_keys),
         deficient=deficient | unchecked,
         references=frozenset(references),
     )
-
-
-def find_rolled_back(backups: Sequence[Contents]) -> set[str]:
-    """Return the names of the backups with writes that a rollback of the volumes has lost and no restore has returned.
-
-    Either a later backup has a lower revision, or the backup is the last one before a `LostRevision`. The backups are
-    sorted oldest first.
-    """
-    history = frozenset(entry for backup in backups for entry in backup.history)
-    names = _find_ahead_of_later(backups)
-    if names:
-        names -= _find_restored(backups, history)
-    # Several losses can follow one backup. A restore of the highest revision returns the others too.
-    for lost in sorted(lost_revisions(history), key=lambda lost: lost.revision):
-        own = [backup for backup in backups if backup.cluster_id == lost.cluster_id]
-        earlier = [backup for backup in own if backup.precedes(lost)]
-        later = [backup for backup in own if not backup.precedes(lost)]
-        if earlier and _was_restored(lost, later, history):
-            names.discard(earlier[-1].name)
-        elif earlier:
-            names.add(earlier[-1].name)
-    return names
 
 
 def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
@@ -265,7 +231,8 @@ def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]
     return names
 
 
-def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
+def find_rolled_back(series: Sequence[Contents]) -> set[str]:
+    """Return the names of the backups that are ahead of a later one in their timeline. The series is oldest first."""
     names = set()
     lowest_later: dict[str, Contents] = {}
     for backup in reversed(series):
@@ -279,41 +246,13 @@ def _find_ahead_of_later(series: Sequence[Contents]) -> set[str]:
 
 def _split_at_losses(series: Sequence[Contents]) -> list[list[Contents]]:
     """A backup cannot stand in for one in another part, however many keys it has."""
-    losses = lost_revisions({entry for backup in series for entry in backup.history})
     parts = [[series[0]]]
     for backup, following in pairwise(series):
-        has_loss_between = any(backup.precedes(lost) and not following.precedes(lost) for lost in losses)
-        is_rolled_back = has_loss_between or backup.is_ahead_of(following)
         has_lost_keys = following.has_fewer_keys(backup, COLLAPSE_FRACTION) or following.has_replaced_keys(backup)
-        if is_rolled_back or has_lost_keys:
+        if backup.is_ahead_of(following) or has_lost_keys:
             parts.append([])
         parts[-1].append(following)
     return parts
-
-
-def _was_restored(lost: LostRevision, later: Sequence[Contents], history: frozenset[str]) -> bool:
-    """Return whether a restore has reached the lost revision, and cannot have used one of the `later` backups."""
-    revisions = {fork.revision for fork in forks(history) if fork.parent == lost.cluster_id and fork.revision}
-    if not later:
-        return any(revision >= lost.revision for revision in revisions)
-    return lost.revision in revisions - {backup.revision for backup in later}
-
-
-def _find_restored(series: Sequence[Contents], history: frozenset[str]) -> set[str]:
-    """Return the names of the backups whose writes a restore is known to have brought back.
-
-    A higher revision alone does not show that, because rolled-back volumes can have reached it with other writes.
-    """
-    names: set[str] = set()
-    for fork in forks(history):
-        parents = [backup for backup in series if backup.cluster_id == fork.parent]
-        if fork.revision is None or not parents:
-            continue
-        exact = [index for index, backup in enumerate(parents) if backup.revision == fork.revision]
-        if exact or _revision(parents[-1]) < fork.revision:
-            restored = parents[: exact[-1] + 1] if exact else parents
-            names |= {backup.name for backup in restored} - _find_ahead_of_later(restored)
-    return names
 
 
 def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> frozenset[str]:

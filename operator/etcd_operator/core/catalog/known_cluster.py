@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
-from etcd_operator.core.backup.restore_history import cluster_id_entries
+from etcd_operator.core.backup.restore_history import cluster_id_entries, timeline_id_of
 from etcd_operator.core.catalog.timelines import KnownCluster
 
 
@@ -11,4 +11,5 @@ def known_cluster_of(key: str, status: EtcdClusterStatus | None, accepted: Itera
     """`status` is None if the cluster does not exist. `accepted` has entries for the annotations on its backups."""
     history = cluster_id_entries(status.restore_history or ()) if status else frozenset()
     cluster_id = status.bootstrap.cluster_id if status and status.bootstrap else ""
-    return KnownCluster(key=key, cluster_id=cluster_id, history=tuple(sorted(history.union(accepted))))
+    timeline_id = timeline_id_of(cluster_id, history)
+    return KnownCluster(key=key, cluster_id=timeline_id, history=tuple(sorted(history.union(accepted))))

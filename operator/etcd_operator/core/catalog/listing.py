@@ -8,7 +8,6 @@ from functools import cached_property
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.continuous.segments import Recording, from_milliseconds, namespace_of, timeline_of
 from etcd_operator.core.continuous.windows import Base
@@ -86,17 +85,6 @@ class Catalog:
         """Return the highest revision to which a replay can advance from the backup."""
         return Base.of(base).reach(self.recording)
 
-    def last_recorded_revision(self, base: BackupManifest) -> int:
-        """Return the highest revision of the backup's timeline, except those that it had lost before the backup."""
-        spans = self.recording.of_timeline(timeline_of_backup(base))
-        discarded = Base.of(base).discarded_spans(self.recording)
-        return max((span.last_revision for span in spans if span not in discarded), default=0)
-
-    @cached_property
-    def recorded_losses(self) -> list[LostRevision]:
-        """The lost revisions that a recorder has marked in this store."""
-        return lost_revisions(marker.entry for marker in self.recording.history)
-
     def schedules_of(self, cluster: str) -> set[str]:
         """Return the names of the schedules that have backups of the EtcdCluster "NAMESPACE/NAME"."""
         return {parse_schedule_name(item.name) for item in self.manifests if item.cluster_key == cluster} - {""}
@@ -149,4 +137,4 @@ class Catalog:
 
 
 def timeline_of_backup(manifest: BackupManifest) -> str:
-    return timeline_of(manifest.namespace, manifest.cluster_id)
+    return timeline_of(manifest.namespace, manifest.timeline_id)

@@ -8,11 +8,9 @@ import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
-from itertools import chain
 from typing import Any, Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.succession import (
     HOLD_EXPLANATION,
@@ -23,7 +21,6 @@ from etcd_operator.core.backup.succession import (
 )
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
-from etcd_operator.core.catalog.volume_copies import SiteBackups, VolumeCopies, recording_sites
 from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import from_milliseconds, to_milliseconds
@@ -45,7 +42,6 @@ CANCELED_RESTORE_AGE = timedelta(minutes=30)
 LATER_WRITES_ADVICE = (
     "To also get the writes that were recorded after a backup, restore to a time just before the loss."
 )
-VOLUME_COPY_EXPLANATION = "Several Kubernetes clusters have stored backups of copies of the same volumes."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -90,7 +86,7 @@ class Point:
 
     @property
     def cluster_id(self) -> str:
-        return (self.branch or self.base).cluster_id
+        return self.branch.cluster_id if self.branch else self.base.timeline_id
 
     @property
     def cluster_key(self) -> str:
@@ -116,8 +112,7 @@ class Candidate:
     Attributes:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
         name, keys, is_safety_snapshot: Those of the base. `name` is "" if the history has no usable backup.
-        may_be_drill: See `Timelines.drills_behind`. For a held backup, it is from one of the rival `VolumeCopies`.
-        site: How to recognize its Kubernetes cluster, or "" if that needs no mention.
+        may_be_drill: See `Timelines.drills_behind`.
     """
 
     cluster_id: str
@@ -129,7 +124,6 @@ class Candidate:
     needs_replay: bool = False
     is_safety_snapshot: bool = False
     may_be_drill: bool = False
-    site: str = ""
 
     @classmethod
     def of(cls, point: Point) -> Self:
@@ -181,16 +175,10 @@ def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
 
 
 def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate]:
-    """Return the earlier backups because of which `select` refuses the latest point of the only head.
-
-    The caller has removed the backups of superseded `VolumeCopies` from the catalog.
-    """
+    """Return the earlier backups because of which `select` refuses the latest point of the only head."""
     timelines = Timelines.of(catalog, cluster)
     heads = timelines.heads()
     ancestry = timelines.ancestry(heads[0]) if len(heads) == 1 else []
-    if ancestry and (rivals := _find_rivals(catalog, timelines, heads)):
-        *earlier, _ = sorted(rivals[heads[0]], key=lambda site: site.backups[-1].started_at)
-        return [replace(_last_candidate_in(catalog, site), may_be_drill=True) for site in earlier]
     if ancestry and (hidden := timelines.hidden_by(heads[0])):
         return [last_candidate(catalog, timelines, hidden)]
     point = _last_point(catalog, ancestry)
@@ -237,8 +225,6 @@ def _describe_candidate(candidate: Candidate, query: Query) -> str:
     facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
     if candidate.may_be_drill:
         facts += ", copied from one Kubernetes cluster to another (a drill or a failover)"
-    if candidate.site:
-        facts += f", {candidate.site}"
     if query.command:
         return f"{facts}: `{query.command} --from {candidate.name} --at {candidate.revision}`."
     return f"{facts}: from.name {candidate.name} and from.revision {candidate.revision}."
@@ -276,20 +262,16 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
         nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
         advice = sentences(nearest, _describe_last_backup(catalog, query), "Choose another point.")
         return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", advice)
-    copies = VolumeCopies.of(catalog, query.cluster)
-    suitable = [base for base in suitable if base.name not in copies.superseded] or suitable
     best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
     if len(best) > 1:
         bases = list(best.values())[-MAX_CANDIDATES:]
-        names = ", ".join(f"{base.name} of {base.cluster_key} (cluster ID {base.cluster_id})" for base in bases)
+        names = ", ".join(f"{base.name} of {base.cluster_key} (cluster ID {base.timeline_id})" for base in bases)
         advice = _name_advice(query)
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
             f"Several histories have recorded {target}. To choose one, also {advice} with one of the backups {names}.",
         )
     (base,) = best.values()
-    if not query.name and (base.name in copies.superseded or copies.rivals_with(base)):
-        return _refuse_target_of_copy(query, copies, suitable)
     if target.time and not query.name and (originals := _find_living_ancestors(catalog, base, query.cluster)):
         return _refuse(
             ErrorCode.BACKUP_AMBIGUOUS,
@@ -315,25 +297,6 @@ def _describe_interruption(catalog: Catalog, base: BackupManifest, time: datetim
     return f"The recorder was interrupted at that time. Up to {seconds} s of earlier writes may be missing."
 
 
-def _refuse_target_of_copy(query: Query, copies: VolumeCopies, suitable: Sequence[BackupManifest]) -> Failed:
-    ordered = sorted(suitable, key=_suitability_as_base)
-    best = {site: base for site in copies.all for base in ordered if base.name in site.names}
-    offers = [f"{base.name} ({_describe_site(site)})" for site, base in best.items()]
-    return _refuse(
-        ErrorCode.BACKUP_AMBIGUOUS,
-        VOLUME_COPY_EXPLANATION,
-        f"To restore {query.target}, also {_name_advice(query)} with {' or '.join(offers[:MAX_CANDIDATES])}.",
-        "Or first accept a backup of production, as the status of its schedule describes."
-        if copies.rivals_with(suitable[-1])
-        else "",
-    )
-
-
-def _describe_site(site: SiteBackups) -> str:
-    count = "1 backup" if len(site.backups) == 1 else f"{len(site.backups)} backups"
-    return f"from the Kubernetes cluster with {count} since {site.backups[0].started_at}"
-
-
 def _describe_last_backup(catalog: Catalog, query: Query) -> str:
     """Name the cluster's last backup before the target time if no window has it, as when its segments have expired."""
     time, cluster = query.target.time, query.cluster.key
@@ -344,7 +307,7 @@ def _describe_last_backup(catalog: Catalog, query: Query) -> str:
     last, windows = earlier[-1], find_windows(list(map(Base.of, earlier)), catalog.recording)
     if any(window.start <= time and Base.of(last).usable_from <= window.end for window in windows):
         return ""
-    facts = f"cluster ID {last.cluster_id}, {last.keys} keys, {last.started_at}"
+    facts = f"cluster ID {last.timeline_id}, {last.keys} keys, {last.started_at}"
     return f"The last backup of {cluster} before that time is {last.name} ({facts})."
 
 
@@ -359,7 +322,7 @@ def _find_living_ancestors(catalog: Catalog, base: BackupManifest, cluster: Know
     own = timelines.ancestry(by_id[cluster.cluster_id]) if cluster.cluster_id in by_id else []
     if any(ancestor.includes(base) for ancestor in own):
         return []
-    ancestors = [ancestor.timeline for ancestor in timelines.ancestry(by_id[base.cluster_id])[1:]]
+    ancestors = [ancestor.timeline for ancestor in timelines.ancestry(by_id[base.timeline_id])[1:]]
     return [head for head in timelines.heads() if head in ancestors and head.cluster == base.cluster_key]
 
 
@@ -393,16 +356,8 @@ def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revis
 
 
 def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
-    catalog = VolumeCopies.of(catalog, query.cluster).without_superseded(catalog)
     timelines = Timelines.of(catalog, query.cluster)
     heads = timelines.heads()
-    if rivals := _find_rivals(catalog, timelines, heads):
-        others = [last_candidate(catalog, timelines, head) for head in heads if head not in rivals]
-        sites = list(dict.fromkeys(chain(*rivals.values())))
-        *first, last = [*(_last_candidate_in(catalog, site) for site in reversed(sites)), *others]
-        held = [item for site in sites for item in _find_held_in(catalog, site, query.cluster)]
-        offers = _describe_within_limit([*first, *held, last], query)
-        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, VOLUME_COPY_EXPLANATION, "Choose one.", offers)
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
         return _refuse_missing_base(catalog, query, without_base, now)
     if len(heads) > 1:
@@ -454,35 +409,6 @@ def _find_snapshot_without_outcome(catalog: Catalog, head: Timeline, cluster: Kn
         return None
     was_canceled = head.last_time - parse_timestamp(backups[-1].completed_at) > CANCELED_RESTORE_AGE
     return None if was_canceled else backups[-1]
-
-
-def _find_rivals(
-    catalog: Catalog, timelines: Timelines, heads: Sequence[Timeline]
-) -> dict[Timeline, list[SiteBackups]]:
-    """Return the heads whose last point is from a copy of the volumes that has rivals, each with all those copies."""
-    copies = VolumeCopies.of(catalog, timelines.known)
-    if not copies.undecided:
-        return {}
-    points = {head: _last_point(catalog, timelines.ancestry(head)) for head in heads}
-    return {head: rivals for head, point in points.items() if point and (rivals := copies.rivals_with(point.base))}
-
-
-def _last_candidate_in(catalog: Catalog, site: SiteBackups) -> Candidate:
-    """Return the site's last backup, with the later segments if they are from that site."""
-    backup = site.last_backup
-    recorders = recording_sites(catalog.recording, backup.cluster_key).get(backup.cluster_id, set())
-    if recorders & site_ids(backup.history):
-        point = _point_at(catalog, backup, catalog.reach(backup))
-    else:
-        point = Point(base=backup, revision=backup.revision, time=parse_timestamp(backup.started_at))
-    return replace(Candidate.of(point), site=_describe_site(site))
-
-
-def _find_held_in(catalog: Catalog, site: SiteBackups, cluster: KnownCluster) -> list[Candidate]:
-    """Return the site's earlier points whose data its own last backup may lack."""
-    own = catalog.of_schedule("", site.last_backup.cluster_key)
-    own = replace(own, backups=tuple(backup for backup in own.backups if backup.name in site.names))
-    return [replace(item, site=_describe_site(site)) for item in find_held_backups(own, cluster)]
 
 
 def _refuse_without_point(catalog: Catalog, query: Query, timelines: Timelines) -> Failed:
@@ -552,7 +478,7 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             continue
         if ancestor.revision:  # If the volumes were rolled back, an earlier base can come closer to the fork.
             bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
-        elif find_rolled_back(_series_of(catalog, bases)):
+        elif find_rolled_back(list(map(_contents, bases))):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
@@ -587,9 +513,7 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
             return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, backup.problem)
         recording, timeline = catalog.recording, ancestor.timeline.name
         is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
-        has_base = ancestor.includes(point.base)
-        recorded = catalog.last_recorded_revision(point.base) if has_base else recording.last_revision(timeline)
-        if ancestor.limit(recorded) > reached and not is_unwritten:
+        if ancestor.limit(recording.last_revision(timeline)) > reached and not is_unwritten:
             if not has_point:
                 return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
             cause = (
@@ -643,46 +567,9 @@ def _find_held(
     ]
     if accepted_at:
         series = _since_acceptance(series, ancestry, accepted_at)
-    succession = compare_backups(_series_of(catalog, series), are_related=True)
-    if not succession.held:
-        return []
-    last_names = _last_backup_by_loss(catalog, catalog.manifests)
-    by_name, candidates = {base.name: base for base in series}, list[Candidate]()
-    for base in (by_name[contents.name] for contents in succession.held):
-        losses = [lost for lost, name in last_names.items() if name == base.name]
-        revisions = _revisions_with_lost_writes(catalog, base, losses)
-        if base.name not in succession.only_rolled_back:
-            revisions.add(base.revision)  # The recorded writes can include the deletion of its keys.
-        candidates += (Candidate.of(_point_at(catalog, base, revision)) for revision in sorted(revisions))
-    return candidates
-
-
-def _revisions_with_lost_writes(catalog: Catalog, backup: BackupManifest, losses: Sequence[LostRevision]) -> set[int]:
-    """Return up to which revision to replay the backup to get what these losses took. In doubt, there are two."""
-    reach = catalog.reach(backup)
-    if any(lost in catalog.recorded_losses for lost in losses):
-        return {min(max(backup.revision, *(lost.revision for lost in losses)), reach)}
-    # The recorder has missed the rollback. If it had the lost revision, it cannot have continued with other writes.
-    spans = catalog.recording.of_timeline(timeline_of_backup(backup))
-    if any(span.since_ms <= to_milliseconds(lost.time) <= span.until_ms for lost in losses for span in spans):
-        return {reach}
-    # Otherwise, the segments can be of either history. A replay finds that out only if the base itself was lost.
-    # Segments that continue until the next backup are of the new history.
-    is_lost = any(lost.revision == backup.revision for lost in losses)
-    end = _point_at(catalog, backup, reach).time
-    later = (base for base in catalog.bases if base.started_at > backup.started_at)
-    has_ended = all(end < parse_timestamp(base.started_at) for base in later if base.cluster_id == backup.cluster_id)
-    return {backup.revision, reach} if is_lost and has_ended else {backup.revision}
-
-
-def _last_backup_by_loss(catalog: Catalog, backups: Sequence[BackupManifest]) -> dict[LostRevision, str]:
-    """Return the losses that these backups or a recorder have stored, each with the last backup before it, or ""."""
-    stored = lost_revisions({entry for backup in backups for entry in backup.history})
-    losses = {*stored, *catalog.recorded_losses}
-    if not losses:
-        return {}
-    newest_first = [_contents(base) for base in reversed(_restorable(catalog.bases)) if not base.safety_snapshot]
-    return {lost: next((item.name for item in newest_first if item.precedes(lost)), "") for lost in losses}
+    held = {contents.name for contents in compare_backups(list(map(_contents, series)), are_related=True).held}
+    # They are offered without a replay, because the recorded writes can include the deletion of their keys.
+    return [Candidate.of(_point_at(catalog, base, base.revision)) for base in series if base.name in held]
 
 
 def _since_acceptance(
@@ -692,36 +579,17 @@ def _since_acceptance(
     earlier = [base for base in series if parse_timestamp(base.started_at) < time]
     later = series[len(earlier) :]
     # If the volumes were rolled back, the last backup need not be the restored one.
-    same_cluster = (base for base in earlier if base.cluster_id == earlier[-1].cluster_id)
+    same_cluster = (base for base in earlier if base.timeline_id == earlier[-1].timeline_id)
     nearest = sorted(same_cluster, key=lambda base: base.revision)[-1:]
     is_restored = any(item.includes(base) and item.revision for item in ancestry for base in nearest)
     is_accepted_backup = bool(later) and parse_timestamp(later[0].started_at) == time
     return [*nearest, *later] if is_restored and not is_accepted_backup else later
 
 
-def _series_of(catalog: Catalog, backups: Sequence[BackupManifest]) -> list[Contents]:
-    """Return the contents of some backups, each with the lost revisions from before it, whoever has stored them.
-
-    A loss is omitted if the last backup before it is not among these. An earlier one would be blamed for it.
-    """
-    series = list(map(_contents, backups))
-    last_names = _last_backup_by_loss(catalog, backups)
-    if not last_names:
-        return series
-    names = {backup.name for backup in backups}
-    relevant = {lost for lost, name in last_names.items() if name in names}
-
-    def history_of(contents: Contents) -> frozenset[str]:
-        earlier = (lost.entry for lost in relevant if contents.started_at and lost.time < contents.started_at)
-        return contents.history.union(earlier).difference(lost.entry for lost in last_names.keys() - relevant)
-
-    return [replace(contents, history=history_of(contents)) for contents in series]
-
-
 def _contents(manifest: BackupManifest) -> Contents:
     return Contents(
         name=manifest.name,
-        cluster_id=manifest.cluster_id,
+        cluster_id=manifest.timeline_id,
         keys=manifest.keys,
         revision=manifest.revision,
         key_ages=manifest.key_ages,

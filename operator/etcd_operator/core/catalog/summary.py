@@ -10,7 +10,6 @@ from typing import Any, Final
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Candidate, find_held_backups, last_candidate
 from etcd_operator.core.catalog.timelines import KnownCluster, Timelines
-from etcd_operator.core.catalog.volume_copies import VolumeCopies
 from etcd_operator.core.helper.protocol import encoded_bytes
 
 MAX_HISTORIES: Final = 5
@@ -23,7 +22,6 @@ def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_byt
     The cluster's own head is included, because it becomes another history if the EtcdCluster is created again.
     """
     catalog = catalog.of_schedule(schedule, cluster.key)
-    catalog = VolumeCopies.of(catalog, cluster).without_superseded(catalog)
     timelines = Timelines.of(catalog, cluster)
     heads = list(filter(timelines.has_data, timelines.heads()))
     histories = [

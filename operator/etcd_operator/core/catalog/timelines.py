@@ -1,7 +1,8 @@
 """Groups a catalog into timelines, and finds those that nothing has superseded.
 
-A *timeline* is the history of one etcd cluster ID. Each restore, rollback and quorum recovery starts a child of the
-timeline that its data comes from. A timeline has *ended* if one of these is true:
+A *timeline* is one sequence of revisions. Each restore, rollback and quorum recovery starts a child of the timeline
+that its data comes from, whose ID is the new etcd cluster ID. A copy of the volumes starts a timeline with a random ID,
+which has no parent and ends nothing. A timeline has *ended* if one of these is true:
 
 - Its EtcdCluster replaced it, and was not a copy of its volumes in another site.
 - A child started, and the timeline has stored nothing since. Otherwise both lived on, as after a restore drill.
@@ -30,7 +31,7 @@ from etcd_operator.core.backup.restore_history import (
     Fork,
     acceptances,
     forks,
-    former_cluster_ids,
+    former_timeline_ids,
     lineage,
     sites,
 )
@@ -115,7 +116,7 @@ class Timelines:
     Attributes:
         all: Sorted by `last_time`. They include children that have stored nothing yet.
         histories: The entries of each EtcdCluster's restore history, by "NAMESPACE/NAME".
-        last_sites: By etcd cluster ID, the site IDs of its newest backup.
+        last_sites: By timeline ID, the site IDs of its newest backup.
     """
 
     all: tuple[Timeline, ...]
@@ -197,7 +198,8 @@ class Timelines:
     def _is_ended_by(self, cluster: str, timeline: Timeline) -> bool:
         """Whether something that the EtcdCluster `cluster` did has ended the timeline."""
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
-        if is_own and timeline.cluster_id in former_cluster_ids(history) and not self._ended_in_copy(cluster, timeline):
+        is_replaced = is_own and timeline.cluster_id in former_timeline_ids(history)
+        if is_replaced and not self._ended_in_copy(cluster, timeline):
             return True
         successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.cluster_id)]
         times = []
@@ -224,7 +226,7 @@ class Timelines:
             return False
         fork = self._forks_by_child[cluster].get(choice.cluster_id)
         # A drill can rehearse the restore of a chosen point, even in the site that production has left.
-        return not (fork and came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
+        return not (fork and _came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
 
     def _may_be_drill_beside(self, fork: Fork, cluster_id: str) -> bool:
         """Whether the fork happened in another site than that etcd cluster's, which may therefore still be running."""
@@ -260,7 +262,7 @@ class Timelines:
             choice.cluster_id
             for cluster, history in self.histories.items()
             for choice in acceptances(history)
-            if not came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
+            if not _came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
         )
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
@@ -297,7 +299,7 @@ def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
     choices = []
     for choice in sorted(acceptances(history), key=lambda choice: choice.time):
         fork = fork_of.get(choice.cluster_id)
-        if fork and came_with(choice, fork):
+        if fork and _came_with(choice, fork):
             choices.append(replace(choice, time=first_times.setdefault((fork.parent, fork.revision), choice.time)))
         else:
             choices.append(choice)
@@ -305,11 +307,11 @@ def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
 
 
 def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
-    newest = {manifest.cluster_id: manifest for manifest in catalog.manifests}
+    newest = {manifest.timeline_id: manifest for manifest in catalog.manifests}
     return {cluster_id: sites(manifest.history).get(cluster_id, set()) for cluster_id, manifest in newest.items()}
 
 
-def came_with(choice: Acceptance, fork: Fork | None) -> bool:
+def _came_with(choice: Acceptance, fork: Fork | None) -> bool:
     """Whether the choice is that of the restore which caused the fork, as opposed to a later accepted backup."""
     return fork is not None and choice.time <= fork.time
 

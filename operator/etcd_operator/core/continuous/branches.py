@@ -23,7 +23,7 @@ class Branch:
 
     Attributes:
         namespace, cluster: Those of its EtcdCluster, which can differ from the parent's.
-        parent: An etcd cluster ID.
+        parent: A timeline ID.
     """
 
     namespace: str
@@ -38,7 +38,7 @@ class Branch:
 
     def adopt(self, manifest: BackupManifest) -> BackupManifest:
         """Describe an ancestor's backup as data of this timeline. A cluster that is restored from it continues this."""
-        history = (*manifest.history, self.parent + SOURCE_SUFFIX)
+        history = (*manifest.history, self.parent + SOURCE_SUFFIX, manifest.cluster_id + SOURCE_SUFFIX)
         return replace(
             manifest, namespace=self.namespace, cluster=self.cluster, cluster_id=self.cluster_id, history=history
         )

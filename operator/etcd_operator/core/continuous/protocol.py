@@ -61,7 +61,7 @@ class RecorderReport:
             until the recorder has caught up with that timeline.
         lag_seconds: The age of the oldest write that may be missing from the store.
         problem: The error that keeps the recorder from etcd or from the store, or "".
-        lost_revisions: The history entries of the recorded revisions that etcd has lost. See `LostRevision`.
+        diverged_timeline: The timeline whose last recorded revision etcd no longer has, or "".
     """
 
     recording: Recording | None = None
@@ -69,7 +69,7 @@ class RecorderReport:
     idle: Span | None = None
     lag_seconds: float = 0.0
     problem: str = ""
-    lost_revisions: tuple[str, ...] = ()
+    diverged_timeline: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

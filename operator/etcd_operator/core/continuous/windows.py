@@ -6,15 +6,7 @@ from datetime import datetime, timedelta
 from typing import Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.backup.restore_history import LostRevision, lost_revisions
-from etcd_operator.core.continuous.segments import (
-    MAX_INTERRUPTION_MS,
-    Recording,
-    Span,
-    cluster_id_of,
-    from_milliseconds,
-    timeline_of,
-)
+from etcd_operator.core.continuous.segments import MAX_INTERRUPTION_MS, Recording, Span, from_milliseconds, timeline_of
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 
 _SECOND = timedelta(seconds=1)
@@ -27,7 +19,6 @@ class Base:
     Attributes:
         revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
         started_at, completed_at: Rounded down to a whole second.
-        losses: The lost revisions that are known without the recording's markers.
     """
 
     name: str
@@ -36,18 +27,16 @@ class Base:
     latest_revision: int
     started_at: datetime
     completed_at: datetime
-    losses: tuple[LostRevision, ...] = ()
 
     @classmethod
     def of(cls, manifest: BackupManifest) -> Self:
         return cls(
             name=manifest.name,
-            timeline=timeline_of(manifest.namespace, manifest.cluster_id),
+            timeline=timeline_of(manifest.namespace, manifest.timeline_id),
             revision=manifest.revision,
             latest_revision=manifest.latest_revision,
             started_at=parse_timestamp(manifest.started_at),
             completed_at=parse_timestamp(manifest.completed_at),
-            losses=tuple(lost_revisions(manifest.history)),
         )
 
     @property
@@ -57,23 +46,7 @@ class Base:
 
     def reach(self, recording: Recording) -> int:
         """Return the highest revision to which a replay can advance from this base."""
-        if any(span.last_revision > self.revision for span in self.discarded_spans(recording)):
-            return self.revision
         return recording.reach(self.timeline, self.revision)
-
-    def discarded_spans(self, recording: Recording) -> list[Span]:
-        """Return the spans whose last writes a rollback of the volumes had discarded before this backup began."""
-        cluster_id = cluster_id_of(self.timeline)
-        known = (*self.losses, *lost_revisions(marker.entry for marker in recording.history))
-        losses = [lost for lost in known if lost.cluster_id == cluster_id and lost.time < self.started_at]
-
-        def is_discarded(span: Span, lost: LostRevision) -> bool:
-            if not span.is_timed:
-                return span.last_revision <= lost.revision
-            since, until = (from_milliseconds(ms).replace(microsecond=0) for ms in (span.since_ms, span.until_ms))
-            return since <= lost.time and until < self.started_at
-
-        return [span for lost in losses for span in recording.of_timeline(self.timeline) if is_discarded(span, lost)]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

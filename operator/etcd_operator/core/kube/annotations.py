@@ -35,6 +35,7 @@ USER_ANNOTATIONS = {
 #: The annotations that the operator sets on its own resources.
 _INTERNAL_ANNOTATIONS = {
     n.RESTORE,
+    n.DIVERGED_TIMELINE,
     n.FINISHED_REQUEST,
     n.BACKUP_ID,
     n.RESTORE_HISTORY,

@@ -59,6 +59,8 @@ KUBECTL_RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 RESTORE = f"{GROUP}/restore"
 #: On an EtcdCluster: the ID in its UnexpectedData message. It keeps data that differs from the requested backup.
 KEEP_CURRENT_DATA = f"{GROUP}/keep-current-data"
+#: On an EtcdCluster: the ID of a timeline whose recorded writes etcd no longer has. A schedule sets it.
+DIVERGED_TIMELINE = f"{GROUP}/diverged-timeline"
 #: On a recreated EtcdCluster: its UID. It may serve other data than its API servers used before.
 GIVE_UP_PREVIOUS_DATA = f"{GROUP}/give-up-previous-data"
 #: On an EtcdBackup: its `status.snapshotSHA256`. That snapshot takes the place of all earlier data in the store.
@@ -99,6 +101,8 @@ OWNS_STORED_BACKUP = f"{GROUP}/owns-stored-backup"
 #: On the unencrypted EtcdBackup that saves the current data before a restore: the name of the stored backup that will
 #: be restored. The current data is saved without encryption only if that stored backup is not encrypted either.
 RESTORE_SOURCE = f"{GROUP}/restore-source"
+#: On PersistentVolumeClaims: the claim's own UID. It differs on a copy.
+CLAIM_UID = f"{GROUP}/claim-uid"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 PREVIOUS_CLUSTER_ID = f"{GROUP}/previous-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims after bootstrap: etcd's cluster ID in hex, as etcdctl prints it.

@@ -7,8 +7,10 @@ from typing import Any
 import pytest
 
 from etcd_operator.agent.store.errors import StoreError
-from etcd_operator.core.continuous.segments import Recording, Span
+from etcd_operator.core.backup.restore_history import lineage
+from etcd_operator.core.continuous.segments import Recording
 from model.scenarios.builders_schedule import (
+    BOTH_KINDS,
     CLUSTER,
     FROM_SCHEDULE,
     RECORDING,
@@ -18,43 +20,124 @@ from model.scenarios.builders_schedule import (
     last_backup,
     message,
     printed_source,
-    reason,
     restore,
     run_schedule,
     start,
 )
 from model.simulator.product.simulation import Simulation
 
-# --- A copy in another Kubernetes cluster
+# --- A copy with new PVCs
 
 
-def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(world: Simulation) -> None:
-    start(world, keep_last=1)
-    original = last_backup(world).name
+def restore_with_velero(world: Simulation) -> None:
+    world.faults.recreate_objects("a")
+
+
+def restore_elsewhere(world: Simulation) -> None:
     world.faults.move_volumes()
-    run_schedule(world, 3)
-    assert is_paused(world)
-    assert "copies of the same volumes" in message(world)
-    assert original in world.bucket.backups
+    world.faults.recreate_objects("a")
 
-    world.user.accept_last_backup("a")
+
+def restore_only_claims(world: Simulation) -> None:
+    world.user.delete(*CLUSTER)
     world.settle()
-    assert not is_paused(world)
+    world.faults.recreate_claims("a")
+    world.user.apply_again(*CLUSTER)
+
+
+def restore_volume_snapshots(world: Simulation) -> None:
+    world.faults.recreate_claims("a", with_annotations=False)
+
+
+@pytest.mark.parametrize(
+    "copy", [restore_with_velero, restore_elsewhere, restore_only_claims, restore_volume_snapshots]
+)
+@BOTH_KINDS
+def test_copy_of_the_volumes_expires_nothing_until_it_is_accepted(
+    world: Simulation, copy: Callable[[Simulation], None], fields: dict[str, Any]
+) -> None:
+    """No revision shows the copy, because it has all writes."""
+    start(world, keep_last=1, **fields)
+    original = last_backup(world)
+    copy(world)
+    world.run_until(lambda: world.write("a"))
+    run_schedule(world, 3)
+    assert (is_paused(world), len(timeline_events(world))) == (True, 1)
+    assert last_backup(world).timeline_id != last_backup(world).cluster_id == original.cluster_id
+    assert printed_source(world)["name"] == original.name
+    assert original.name in world.bucket.backups
+
+    accept_as_printed(world)
     run_schedule(world, 2)
-    assert not is_paused(world)
-    assert original not in world.bucket.backups
+    assert world.is_ready(*SCHEDULE), message(world)
+    keys = world.keys("a")
+    assert (restore(world, FROM_SCHEDULE), world.keys("a")) == ("Completed", keys)
 
 
-def test_copy_of_the_volumes_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
-    start(world, **RECORDING)
-    world.faults.move_volumes()
-    world.run(10, seconds=3)
-    recorded = world.bucket.segment_names()
+def test_writes_that_a_copy_has_lost_unseen_are_restored_as_printed(world: Simulation) -> None:
+    start(world, keep_last=1)
+    held, roll_back = back_up_later_writes(world)
+    keys = world.keys("a")
+    world.faults.stop_operator()
+    roll_back()
+    world.faults.recreate_claims("a")
+    overtake(world)
+    world.faults.repair_operator()
+    world.run(20, seconds=3)
+    assert_held(world, held)
+    assert restore(world, printed_source(world)) == "Completed"
+    run_schedule(world, 2)
+    assert (world.keys("a"), is_paused(world)) == (keys, False)
+
+
+def last_recorded_revision(world: Simulation, timeline_id: str) -> int:
+    recording = Recording().with_files(name.partition("/")[2] for name in world.bucket.segment_names())
+    return recording.last_revision(f"ns.{timeline_id}")
+
+
+def test_copy_records_its_own_timeline_under_the_same_prefix(world: Simulation) -> None:
+    start(world, schedule="@yearly", **RECORDING)
+    original = last_backup(world)
+    restore_elsewhere(world)
+    world.run(20, seconds=3)
+    recorded = last_recorded_revision(world, original.timeline_id)
     world.user.fill("a", 10)
-    world.run(40, seconds=5)
-    assert world.bucket.segment_names() == recorded
-    assert reason(world, *SCHEDULE) == "NotRecording"
-    assert "another Kubernetes cluster" in message(world)
+    world.run(20, seconds=3)
+    windows = world.status(*SCHEDULE)["restoreWindows"]
+    assert (windows[-1]["clusterID"], "end" in windows[-1]) == (last_backup(world).timeline_id, False)
+    assert last_recorded_revision(world, original.timeline_id) == recorded
+    assert last_recorded_revision(world, last_backup(world).timeline_id) >= recorded + 10
+
+
+def test_backup_of_a_copy_is_restored_with_both_ids_in_the_lineage(world: Simulation) -> None:
+    start(world)
+    world.faults.recreate_claims("a")
+    run_schedule(world)
+    accept_as_printed(world)
+    copy = last_backup(world)
+    world.faults.lose_all_objects()
+    world.user.create_cluster(
+        "a", bootstrap={"from": {"store": world.user.specs[SCHEDULE]["store"], "name": copy.name}}
+    )
+    world.settle()
+    assert {copy.cluster_id, copy.timeline_id} <= lineage("", world.status(*CLUSTER)["restoreHistory"])
+
+
+@pytest.mark.parametrize("lost", [("a-0",), ("a-0", "a-1")], ids=["one", "quorum"])
+def test_empty_pvcs_start_no_timeline(world: Simulation, lost: Sequence[str]) -> None:
+    start(world, keep_last=1)
+    world.user.edit(*CLUSTER, members=3)
+    world.settle()
+    for member in lost:
+        world.store.delete("PersistentVolumeClaim", f"data-{member}")
+        world.store.delete("Pod", member)
+    world.run(30, seconds=5)
+    if len(lost) > 1:
+        world.user.recover("a", "a-2", accept_data_loss=True)
+    world.settle()
+    run_schedule(world, 2)
+    assert world.is_ready(*CLUSTER) and world.is_ready(*SCHEDULE), world.describe()
+    assert not timeline_events(world)
 
 
 def test_copy_whose_backups_hang_expires_nothing(world: Simulation) -> None:
@@ -97,8 +180,8 @@ def overtake(world: Simulation) -> None:
     world.user.fill("a", 40)
 
 
-def decrease_events(world: Simulation) -> list[str]:
-    return [event for event in world.operator.events if event.startswith("Warning RevisionDecreased")]
+def timeline_events(world: Simulation) -> list[str]:
+    return [event for event in world.operator.events if event.startswith("Warning TimelineStarted")]
 
 
 def assert_held(world: Simulation, name: str) -> None:
@@ -119,18 +202,18 @@ def test_rollback_holds_the_lost_writes_although_the_next_backup_has_a_higher_re
     roll_back()
     overtake(world)
     assert_held(world, held)
-    assert len(decrease_events(world)) == 1
+    assert len(timeline_events(world)) == 1
     assert restore(world, FROM_SCHEDULE) == "Failed"
 
     accept_as_printed(world)
     run_schedule(world, 2)
-    assert (is_paused(world), held in world.bucket.backups) == (False, False)
+    assert not is_paused(world)
 
     world.user.delete(*CLUSTER)
     world.settle()
     world.user.apply_again(*CLUSTER)
     world.settle()
-    assert len(decrease_events(world)) == 1
+    assert len(timeline_events(world)) == 1
 
 
 def test_rollback_is_reported_without_waiting_for_the_timetable(world: Simulation) -> None:
@@ -265,7 +348,7 @@ def test_lost_writes_are_offered_and_kept_after_a_second_loss(world: Simulation,
     assert restore(world, {**FROM_SCHEDULE, "name": present.name, "revision": present.revision}) == "Completed"
     run_schedule(world, 3)
     assert {first, second} <= world.bucket.backups.keys()
-    assert (offered, is_paused(world)) == ([first, second], False)
+    assert (offered, is_paused(world)) == ([first, second] if second_loss == "rollback" else [first], False)
 
 
 @pytest.mark.parametrize("is_operator_down", [False, True])
@@ -281,6 +364,7 @@ def test_rollback_holds_the_base_of_the_lost_recorded_writes(world: Simulation, 
     overtake(world)
     world.run(10, seconds=3)
     world.faults.repair_operator()
+    world.run(20, seconds=3)
     assert_held(world, held)
     assert restore(world, printed_source(world)) == "Completed"
     run_schedule(world, 2)
@@ -303,22 +387,7 @@ def test_offer_has_the_recorded_writes_although_the_recorder_missed_the_rollback
     assert (world.keys("a"), is_paused(world)) == (keys, False)
 
 
-def test_offer_for_deleted_keys_does_not_advance_to_a_later_rollback(world: Simulation) -> None:
-    start(world, keep_last=1, **RECORDING)
-    keys = world.keys("a")
-    world.user.delete_all_keys("a")
-    run_schedule(world)
-    _, roll_back = back_up_later_writes(world)
-    world.run(10, seconds=3)
-    roll_back()
-    overtake(world)
-    run_schedule(world)
-    assert "may lack the data of" in message(world)
-    assert restore(world, printed_source(world)) == "Completed"
-    assert world.keys("a") == keys
-
-
-def test_status_counts_the_held_backups_that_it_has_no_room_for(world: Simulation) -> None:
+def test_each_rollback_leaves_a_candidate(world: Simulation) -> None:
     start(world, keep_last=1)
     held = []
     for _ in range(3):
@@ -328,7 +397,7 @@ def test_status_counts_the_held_backups_that_it_has_no_room_for(world: Simulatio
         overtake(world)
         world.settle()
     assert [backup["name"] for backup in world.status(*SCHEDULE)["heldBackups"]] == held
-    assert "To see 1 more" in message(world)
+    assert re.findall(r"--from (\S+)", message(world)) == held
 
 
 def lose_recorded_writes(world: Simulation, **fields: Any) -> str:
@@ -340,6 +409,7 @@ def lose_recorded_writes(world: Simulation, **fields: Any) -> str:
     world.user.fill("a", 50)
     world.run(10, seconds=3)
     roll_back()
+    world.run(20, seconds=3)
     assert_held(world, held)
     return held
 
@@ -363,16 +433,6 @@ def test_lost_recorded_writes_outlast_the_choice_of_the_present_data(world: Simu
     assert restore(world, offer, "a-second-thoughts") == "Completed"
 
 
-def test_lost_recorded_writes_stay_held_if_the_store_no_longer_shows_the_loss(world: Simulation) -> None:
-    """That is so after the advised change of the prefix."""
-    held = lose_recorded_writes(world)
-    world.user.edit(*SCHEDULE, continuous={"enabled": False})
-    world.settle()
-    for name in [name for name in world.bucket._objects if name.endswith("_lost.history")]:
-        del world.bucket._objects[name]
-    assert_held(world, held)
-
-
 def test_replay_is_not_tested_across_a_rollback(world: Simulation) -> None:
     lose_recorded_writes(world, verify="Restore")
     world.user.fill("a", 5)
@@ -380,11 +440,12 @@ def test_replay_is_not_tested_across_a_rollback(world: Simulation) -> None:
     assert not [name for name in world.bucket._objects if name.endswith(".invalid")]
 
 
-def test_restore_of_the_base_alone_does_not_release_the_lost_recorded_writes(world: Simulation) -> None:
+def test_restore_of_the_base_alone_keeps_the_lost_recorded_writes(world: Simulation) -> None:
     held = lose_recorded_writes(world)
+    offer = printed_source(world)
     assert restore(world, {"backupRef": {"name": held}}) == "Completed"
     run_schedule(world, 2)
-    assert (held in world.bucket.backups, is_paused(world)) == (True, True)
+    assert restore(world, offer, "a-second-thoughts") == "Completed"
 
 
 def test_restore_of_a_lost_manual_backup_ends_the_pause(world: Simulation) -> None:
@@ -411,7 +472,7 @@ def test_recording_continues_after_an_accepted_rollback(world: Simulation) -> No
     assert_held(world, held)
     accept_as_printed(world)
     run_schedule(world, 2)
-    assert (world.is_ready(*SCHEDULE), held in world.bucket.backups) == (True, False)
+    assert world.is_ready(*SCHEDULE), message(world)
 
 
 def test_rollback_that_keeps_all_backed_up_writes_holds_nothing(world: Simulation) -> None:
@@ -421,7 +482,7 @@ def test_rollback_that_keeps_all_backed_up_writes_holds_nothing(world: Simulatio
     roll_back()
     overtake(world)
     run_schedule(world, 2)
-    assert (is_paused(world), decrease_events(world)) == (False, [])
+    assert (is_paused(world), timeline_events(world)) == (False, [])
 
 
 def test_quorum_recovery_from_a_rolled_back_volume_keeps_the_backup_with_the_lost_writes(world: Simulation) -> None:
@@ -459,11 +520,6 @@ def rename_schedule(world: Simulation, old: tuple[str, str] = SCHEDULE, name: st
     return "EtcdBackupSchedule", name
 
 
-def renamed_spans(world: Simulation) -> tuple[Span, ...]:
-    names = (name.partition("/") for name in world.bucket._objects)
-    return Recording().with_files(file for folder, _, file in names if folder == "a-renamed.segments").spans
-
-
 def test_recorder_does_not_list_the_segments_of_other_clusters(
     world: Simulation, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -487,29 +543,6 @@ def test_renamed_schedule_records_without_a_rollback(world: Simulation) -> None:
     renamed = rename_schedule(world)
     world.run(15, seconds=3)
     assert world.is_ready(*renamed)
-
-
-def test_copy_with_a_renamed_schedule_does_not_record_into_the_timeline_of_the_original(world: Simulation) -> None:
-    start(world, **RECORDING)
-    world.faults.move_volumes()
-    renamed = rename_schedule(world)
-    world.run(40, seconds=5)
-    assert not renamed_spans(world)
-    assert "another Kubernetes cluster" in world.status(*renamed)["message"]
-    assert not any(name.startswith("a-renamed.segments/") and "_site." in name for name in world.bucket._objects)
-
-
-def test_renamed_schedule_records_although_an_earlier_one_knew_the_site_by_other_ids(world: Simulation) -> None:
-    start(world, **RECORDING)
-    cluster_id = last_backup(world).cluster_id
-    second = rename_schedule(world)
-    world.run(15, seconds=3)
-    objects = world.bucket._objects
-    (marker,) = (name for name in objects if name.startswith("a-auto.segments/") and "_site." in name)
-    objects[f"a-auto.segments/ns_a_{cluster_id}.0123_site.history"] = objects.pop(marker)
-    third = rename_schedule(world, second, "a-third")
-    world.run(15, seconds=3)
-    assert world.is_ready(*third)
 
 
 def test_base_follows_at_once_if_the_last_one_preceded_the_recording(world: Simulation) -> None:

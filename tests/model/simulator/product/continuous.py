@@ -17,10 +17,8 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.clients.etcd.history import Change
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
-from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
-from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
 from etcd_operator.core.kube.compare import digest
@@ -66,8 +64,7 @@ class SteppedRecorder(Recorder):
             await self._pause_after(error)
 
     def _receive(self, data: Data, oldest_revision: int) -> None:
-        timeline = timeline_of(self._task.namespace, hex_id(data.cluster_id))
-        cutter = self._cutter_for(timeline, oldest_revision, data.revision)
+        cutter = self._cutter_for(data.cluster_id, oldest_revision, data.revision)
         if self.was_connected and cutter.last_revision < data.revision:
             cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:

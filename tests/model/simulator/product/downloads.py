@@ -127,7 +127,8 @@ class Downloads:
             path, revision = folder / "snapshot.db", requested_revision(os.environ)
             target = merging.MergeTarget(revision=revision) if revision else None
             result = run_async(fetch(self._bucket, os.environ[NAME_VARIABLE], path, target=target))
-            return replace(self.read(path.read_bytes()), cluster_id=result["cluster_id"], inherited=result["inherited"])
+            ids = {"cluster_id": result["cluster_id"], "timeline_id": result.get("timeline_id")}
+            return replace(self.read(path.read_bytes()), inherited=result["inherited"], **ids)
 
     def read(self, snapshot: bytes) -> Backup:
         """Return the content of the file that the running container has downloaded."""

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 from etcd_operator.core.etcd.model import hex_id
+from etcd_operator.core.kube.names import Manifest
 from model.simulator.etcd import Data
 from model.simulator.product.timelines import Rollback
 from model.simulator.product.world import CLUSTERS, TENANTS, ProductWorld, cluster_of
@@ -108,17 +109,43 @@ class Faults:
 
         return roll_back
 
+    def recreate_claims(self, cluster: str, *, with_annotations: bool = True) -> None:
+        """Kill the members, and bind their volumes to new PVCs. Those from a volume snapshot have no annotations."""
+        world = self._world
+        self.cut_power(cluster, damaged=())
+        for claim in world.claims(cluster):
+            copied = _exported(claim) | {"status": claim["status"]}
+            claim["spec"] = {**claim["spec"], "volumeName": ""}  # The volume outlives this PVC.
+            world.store.remove(claim)
+            if not with_annotations:
+                copied["metadata"].pop("annotations", None)
+            world.store.create(copied)
+        for timeline in world.timelines.by_id.values():
+            if (timeline.site, timeline.cluster) == (world.site, cluster):
+                timeline.moved_at = world.now
+
+    def recreate_objects(self, cluster: str) -> None:
+        """Restore the cluster's objects as Velero does, without their UIDs, owners and status. No finalizer runs."""
+        store = self._world.store
+        self.recreate_claims(cluster)
+        for raw in store.contents(CLUSTERS[cluster]):
+            if raw["kind"] == "PersistentVolumeClaim" or cluster_of(raw["metadata"]["name"]) != cluster:
+                continue
+            store.remove(raw)
+            if raw["kind"] not in ("Pod", "Job"):
+                store.create(_exported(raw))
+        self._world.operator.restart()
+
     def move_volumes(self) -> None:
         """Make this look like another Kubernetes cluster with a copy of the same objects and volumes."""
         world = self._world
+        for cluster in CLUSTERS:
+            self.recreate_claims(cluster)
         metadata = {"name": ROOT_CA_CONFIG_MAP, "namespace": world.operator.context.settings.lease_namespace}
         if root_ca := world.store.get("ConfigMap", ROOT_CA_CONFIG_MAP):
             world.store.remove(root_ca)
         world.store.create({"kind": "ConfigMap", "metadata": metadata})
         world.operator.restart()
-        for timeline in world.timelines.by_id.values():
-            if timeline.site == world.site:
-                timeline.moved_at = world.now
 
     def wipe(self, pod: str) -> None:
         self._stop(pod)
@@ -172,3 +199,9 @@ class Faults:
             issuer.is_up = True
         for api_server in world.api_servers.values():
             api_server.is_rollout_stuck = False
+
+
+def _exported(raw: Manifest) -> Manifest:
+    kept = ("name", "namespace", "labels", "annotations", "finalizers")
+    metadata = {key: value for key, value in raw["metadata"].items() if key in kept}
+    return copy.deepcopy({**{key: value for key, value in raw.items() if key != "status"}, "metadata": metadata})

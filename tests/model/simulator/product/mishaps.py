@@ -228,6 +228,8 @@ def _roll_back_volumes(scene: Scene) -> None:
         return  # The claims' annotations and the cluster's record would have to be rolled back too.
     recorded = _recorded_keys_by_base(scene)
     lost = roll_back()
+    if scene.chance(0.5):
+        world.faults.recreate_claims(cluster, with_annotations=scene.chance(0.5))
     world.faults.repair_operator()
     if scene.chance(0.4):
         world.faults.stop_operator()

@@ -38,7 +38,7 @@ class Timeline:
         chosen_at: When the user preferred it to all other histories, having seen them.
         parent_revision, start_revision: The revision of its first data before and after the revision bump, or 0.
         log: The committed entries. The first one has the revision `revision_offset + 1`.
-        moved_at: When its site last became another Kubernetes cluster, which has a copy of the volumes.
+        moved_at: When its members last moved to a copy of their volumes.
     """
 
     cluster_id: str
@@ -127,12 +127,20 @@ class Holdings:
         self._backups = list(bucket.intact_backups())
         self._spans = sorted(bucket.intact_spans(), key=lambda span: span.first_revision)
         self._markers = [name for name in bucket.segment_names() if name.endswith(".history")]
+        entries = (*self._markers, *(entry for backup in self._backups for entry in backup.manifest.history))
+        starts = (re.search(r"([0-9a-f]+)\.([0-9a-f]+)\.\d+[_/]timeline", entry) for entry in entries)
+        #: The etcd cluster ID of each ID that the operator has given to a copy of the volumes.
+        self._copied_ids = {match[1]: match[2] for match in starts if match}
+
+    def _stored_ids(self, timeline: Timeline) -> list[str]:
+        return [timeline.cluster_id, *(copy for copy, of in self._copied_ids.items() if of == timeline.cluster_id)]
 
     def backups(self, timeline: Timeline) -> list[StoredBackup]:
         return [backup for backup in self._backups if backup.manifest.cluster_id == timeline.cluster_id]
 
     def _all_spans(self, timeline: Timeline) -> list[Span]:
-        return [span for span in self._spans if cluster_id_of(span.timeline) == timeline.cluster_id]
+        stored_ids = self._stored_ids(timeline)
+        return [span for span in self._spans if cluster_id_of(span.timeline) in stored_ids]
 
     def _writes(self, timeline: Timeline) -> list[Span]:
         return [span for span in self._all_spans(timeline) if span.first_revision <= span.last_revision]
@@ -147,7 +155,8 @@ class Holdings:
     def shows_acceptance_of(self, timeline: Timeline) -> bool:
         """Whether a manifest says that the user has accepted one of the timeline's backups."""
         entries = (entry for backup in self._backups for entry in backup.manifest.history)
-        matches = (re.fullmatch(rf"{timeline.cluster_id}\.(\d+)/accepted", entry) for entry in entries)
+        any_id = "|".join(self._stored_ids(timeline))
+        matches = (re.fullmatch(rf"(?:{any_id})\.(\d+)/accepted", entry) for entry in entries)
         return any(match and int(match[1]) > timeline.started_at.timestamp() for match in matches)
 
     def fork_time(self, cluster: str, cluster_id: str) -> datetime | None:

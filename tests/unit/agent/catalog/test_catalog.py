@@ -11,7 +11,7 @@ import pytest
 from etcd_operator.agent.catalog.listing import verify_backup
 from etcd_operator.agent.catalog.selection import select_point
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.store.catalog import read_catalog, select_schedules_of
+from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.backup.metadata import BackupManifest, UnreadableManifestError
 from etcd_operator.core.catalog.listing import StoredBackup
@@ -36,13 +36,6 @@ async def refusal(store: Folder) -> str:
         await select_point(Query(), store)
     assert raised.value.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.TARGET_NOT_RESTORABLE)
     return str(raised.value)
-
-
-async def test_schedule_is_found_although_its_namesake_has_a_later_backup(store: Folder) -> None:
-    await save_backup(store, "nightly-20300101-0000", namespace="own", cluster="a")
-    await save_backup(store, "nightly-20300102-0000", namespace="other", cluster="a")
-    await save_backup(store, "hourly-20300102-0000", namespace="other", cluster="a")
-    assert await select_schedules_of(store, "own/a", {"nightly", "hourly"}) == {"nightly"}
 
 
 async def test_other_files_are_not_backups(store: Folder, tmp_path: Path) -> None:

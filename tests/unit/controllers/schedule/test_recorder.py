@@ -186,20 +186,6 @@ def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
     assert find_extra_base(observed)
 
 
-def test_rolled_back_volumes_get_one_base_at_once() -> None:
-    observed = recording_until(200, *backup_series(1, last=NOW - timedelta(minutes=10)))
-    assert observed.recorder.report
-    report = replace(observed.recorder.report, idle=None)
-    available = {"type": "Available", "status": "True", "reason": "R", "message": "m", "lastTransitionTime": NOW}
-    status = as_json(observed.cluster) | {"conditions": [available]}
-    observed = replace(observed, cluster=EtcdClusterStatus.model_validate(status))
-    assert not find_extra_base(with_recorder(observed, report=report))
-    observed = with_recorder(observed, report=replace(report, lost_revisions=("a1.200.1767225600/lost", "invalid")))
-    assert find_extra_base(observed)
-    contents = replace(observed.backups[0].contents, history=frozenset(observed.lost_revisions))
-    assert not find_extra_base(with_backup(observed, 0, contents=contents, completed=True))
-
-
 def test_extra_bases_follow_a_change_of_keys_one_at_a_time() -> None:
     observed = with_backup(recorded(2), 0, good=False)
     assert not find_extra_base(observed)

@@ -652,6 +652,11 @@ spec:
                   description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                   type: string
                   maxLength: 512
+                timelineID:
+                  description: ID of the backup's timeline, if it differs from clusterID. A copy of the volumes
+                    starts such a timeline.
+                  type: string
+                  maxLength: 512
                 etcdVersion:
                   description: etcd version that produced the snapshot.
                   type: string
@@ -742,7 +747,7 @@ spec:
                               - time
                             properties:
                               clusterID:
-                                description: etcd's cluster ID in hexadecimal.
+                                description: ID of the timeline.
                                 type: string
                                 maxLength: 512
                               lastTime:
@@ -794,7 +799,7 @@ spec:
                               - time
                             properties:
                               clusterID:
-                                description: etcd's cluster ID in hexadecimal.
+                                description: ID of the timeline.
                                 type: string
                                 maxLength: 512
                               lastTime:

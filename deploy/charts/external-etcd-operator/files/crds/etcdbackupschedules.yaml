@@ -778,8 +778,8 @@ spec:
                       - start
                     properties:
                       clusterID:
-                        description: etcd's cluster ID in hexadecimal. Every restore and quorum recovery changes
-                          it.
+                        description: ID of the timeline. It is etcd's cluster ID in hexadecimal, unless the cluster
+                          runs on a copy of its volumes.
                         type: string
                         maxLength: 512
                       start:
@@ -850,7 +850,7 @@ spec:
                               - time
                             properties:
                               clusterID:
-                                description: etcd's cluster ID in hexadecimal.
+                                description: ID of the timeline.
                                 type: string
                                 maxLength: 512
                               lastTime:
@@ -902,7 +902,7 @@ spec:
                               - time
                             properties:
                               clusterID:
-                                description: etcd's cluster ID in hexadecimal.
+                                description: ID of the timeline.
                                 type: string
                                 maxLength: 512
                               lastTime:

@@ -2,8 +2,10 @@
 
 from etcd_operator.controllers.backup.resources import job_settings
 from etcd_operator.controllers.backup.state import Observation, stall_message
+from etcd_operator.core.backup.identity import is_recreated
+from etcd_operator.core.backup.restore_history import split_history, timeline_starts
 from etcd_operator.core.helper.settings import has_outdated_settings
-from etcd_operator.core.kube.names import STALL_MESSAGE, Manifest
+from etcd_operator.core.kube.names import RESTORE_HISTORY, STALL_MESSAGE, Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod
 from etcd_operator.core.steps import Delete, MergePatch, Step
 
@@ -12,13 +14,13 @@ _EXPIRED_DEADLINE_SECONDS = 1
 
 
 def unblock_job(observed: Observation) -> tuple[Step, ...]:
-    """Stop a pod that has stalled or that only its sidecar keeps running, or delete a waiting, outdated Job."""
+    """Stop a pod that has stalled or that only its sidecar keeps running, or delete an outdated Job."""
     if observed.new_stall and observed.active_pod and not stall_message(observed.active_pod):
         return (_stop_pod(observed.active_pod, metadata={"annotations": {STALL_MESSAGE: observed.new_stall}}),)
     pod = observed.lingering_pod
     if pod and pod.spec.get("activeDeadlineSeconds") != _EXPIRED_DEADLINE_SECONDS:
         return (_stop_pod(pod),)
-    return delete_job(observed.job) if _is_job_outdated(observed) else ()
+    return delete_job(observed.job) if _is_job_outdated(observed) or _has_earlier_timeline(observed) else ()
 
 
 def _stop_pod(pod: Pod, **fields: Manifest) -> Step:
@@ -39,3 +41,11 @@ def _is_job_outdated(observed: Observation) -> bool:
     if observed.job is None or observed.job.is_terminating or not observed.is_waiting_for_pod:
         return False
     return has_outdated_settings(observed.job, job_settings(observed.backup, observed.cluster))
+
+
+def _has_earlier_timeline(observed: Observation) -> bool:
+    """Whether the Job would store the data of copied volumes as a backup of the original."""
+    if is_recreated(observed.backup) or observed.stored_manifest:
+        return False
+    known = timeline_starts(split_history(observed.backup.metadata.annotations.get(RESTORE_HISTORY, "")))
+    return any(start not in known for start in timeline_starts(observed.cluster_history))

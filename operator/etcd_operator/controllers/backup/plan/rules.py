@@ -8,6 +8,7 @@ from etcd_operator.controllers.backup.plan.preconditions import find_problem
 from etcd_operator.controllers.backup.resources import build_lookup_job, build_save_job
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.identity import backup_id_annotation, has_unreadable_id, is_recreated
+from etcd_operator.core.backup.lineage import cluster_timeline_id
 from etcd_operator.core.backup.missing import set_presence
 from etcd_operator.core.backup.restore_history import format_history, with_site
 from etcd_operator.core.helper.settings import inherited_settings_annotation
@@ -56,7 +57,7 @@ def _start_job(observed: Observation) -> tuple[Step, ...]:
             observed.backup,
             observed.cluster,
             image=observed.image,
-            history=with_site(observed.history, observed.site, observed.cluster.status.cluster_id),
+            history=with_site(observed.history, observed.site, cluster_timeline_id(observed.cluster.status)),
             expected=observed.expected,
         )
         message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."

@@ -54,7 +54,7 @@ from etcd_operator.controllers.cluster.state.fleet import Turn
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.status.build import build_cluster_status, has_changed
 from etcd_operator.controllers.cluster.status.events import (
-    events_for_lost_revision,
+    events_for_new_timeline,
     events_for_status_change,
     events_for_steps,
 )
@@ -434,7 +434,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         started_at = self._clock.monotonic()
         is_due = self._is_status_due(current, new)
         events = events_for_status_change(inventory.cluster.status, new)
-        events += events_for_lost_revision(current.state.observed.lost_revision, inventory.cluster.status, new)
+        events += events_for_new_timeline(current.state.applied.new_timeline_cause, inventory.cluster.status, new)
         try:
             updated = await self._write_status(memory.key, inventory.raw, new, events, is_due=is_due)
         except LeadershipLost:

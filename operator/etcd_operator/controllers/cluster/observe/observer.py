@@ -16,11 +16,11 @@ from etcd_operator.controllers.cluster.observe import bindings
 from etcd_operator.controllers.cluster.observe.auth import AuthObserver, needs_auth_store, tracks_bindings
 from etcd_operator.controllers.cluster.observe.ca_reservations import list_rival_reservations
 from etcd_operator.controllers.cluster.observe.consumers import is_backup_running, read_consumers
-from etcd_operator.controllers.cluster.observe.lost_revision import find_lost_revision
 from etcd_operator.controllers.cluster.observe.members import MemberObserver, Responses
 from etcd_operator.controllers.cluster.observe.nodes import PlacementObserver
 from etcd_operator.controllers.cluster.observe.objects import Inventory, ObjectObserver, PreviousRead
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
+from etcd_operator.controllers.cluster.observe.revision import find_backup_ahead
 from etcd_operator.controllers.cluster.observe.served_data import read_api_server_uses
 from etcd_operator.controllers.cluster.resources.proxy import Login
 from etcd_operator.controllers.cluster.state.applied.volume_sizes import may_be_replaced
@@ -117,8 +117,8 @@ class Observer:
             answers=responses.answers,
             answered_at=responses.answered_at,
             learner_indexes=await self._members.read_learner_indexes(inventory, responses.answers),
-            lost_revision=await find_lost_revision(
-                self._etcd, self._cache, inventory.names, responses.answers, self.endpoints(inventory)
+            backup_ahead=await find_backup_ahead(
+                self._etcd, self._cache, inventory.cluster, responses.answers, self.endpoints(inventory)
             ),
             is_dns_failing=is_dns_failing,
             handshakes=handshakes,

@@ -23,7 +23,7 @@ from etcd_operator.controllers.cluster.resources.records import (
     decode_record,
     encode_record,
 )
-from etcd_operator.core.backup.restore_history import format_history
+from etcd_operator.core.backup.restore_history import format_history, timeline_id_of
 from etcd_operator.core.etcd.options import version_number
 from etcd_operator.core.kube.names import (
     CLIENT_CA_DIGEST,
@@ -112,6 +112,8 @@ class AppliedCluster:
     preserved_records: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     #: Finished restore requests and former cluster IDs, see `restore_history`.
     restore_history: frozenset[str] = frozenset()
+    #: Why this reconcile has added the start of a timeline to that history, or "".
+    new_timeline_cause: str = ""
     #: While the cluster bootstraps empty because its source has no backup: the restore history entry that says so.
     empty_start: str = ""
     #: Discovered external names and addresses for the server certificate, in addition to the user's extra SANs.
@@ -132,6 +134,10 @@ class AppliedCluster:
         """The annotations that record which CAs a new pod trusts."""
         digests = {PEER_CA_DIGEST: self.peer_ca_digest, CLIENT_CA_DIGEST: self.client_ca_digest}
         return {key: digest for key, digest in digests.items() if digest}
+
+    @property
+    def timeline_id(self) -> str:
+        return timeline_id_of(self.cluster_id, self.restore_history)
 
     @property
     def bootstrapped(self) -> bool:

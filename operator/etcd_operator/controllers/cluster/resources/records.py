@@ -79,6 +79,7 @@ class MemberRecord:
         template_hash: The template hash of the member's configuration file, or "" for that of the applied spec.
         outdated_pod: UID of the pod that ran when the file last changed. That pod must be replaced.
         pod: With in-memory storage, the UID of the pod that was observed to have the member's data.
+        claim: The UID of the member's PersistentVolumeClaim when it last served in a quorum, or "".
     """
 
     directory_id: DirectoryId
@@ -87,6 +88,7 @@ class MemberRecord:
     template_hash: TemplateHash = ""
     outdated_pod: str = ""
     pod: str = ""
+    claim: str = ""
 
     def is_outdated_pod(self, pod: Pod | None) -> bool:
         """Whether `pod` predates the last change of the member's configuration file and must be replaced."""
@@ -220,7 +222,7 @@ class PendingRestore:
     revision: int = 0
     latest_revision: int = 0
     keys: int | None = None
-    #: The ID of the etcd cluster that was backed up, or "" for a rollback or an imported snapshot.
+    #: The ID of the timeline that was backed up, or "" for a rollback or an imported snapshot.
     source_cluster_id: str = ""
     #: The entries that the backup adds to the restore history.
     inherited: tuple[str, ...] = ()

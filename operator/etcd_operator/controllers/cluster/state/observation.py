@@ -18,7 +18,6 @@ from etcd_operator.controllers.cluster.state.disks import Disk
 from etcd_operator.controllers.cluster.state.snapshot_transfers import SnapshotTransfer
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.served_data import ServedData
-from etcd_operator.core.backup.restore_history import LostRevision
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.confirmation import Unconfirmed
 from etcd_operator.core.etcd.auth import AuthStore
@@ -312,6 +311,15 @@ class ApiServerUses:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class BackupRevision:
+    """The revision that an EtcdBackup has."""
+
+    name: str
+    timeline_id: str
+    revision: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Observation:
     """One observation of a cluster. `answers` has the response or error of every member that could be queried."""
 
@@ -325,7 +333,7 @@ class Observation:
     #: The monotonic time at which the query for `answers` ended.
     answered_at: float = 0.0
     #: Set while an EtcdBackup of the running etcd cluster has a higher revision than the quorum.
-    lost_revision: LostRevision | None = None
+    backup_ahead: BackupRevision | None = None
     #: By member ID. A disk is measured only while clients write.
     disks: Mapping[int, Disk] = field(default_factory=dict)
     #: The IDs of the members that report no status, and whose metrics say that they have no leader.

@@ -10,9 +10,8 @@ from etcd_operator.controllers.cluster.operations.common import steps
 from etcd_operator.controllers.cluster.operations.common.steps import Plan
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.order import OPERATIONS
-from etcd_operator.core.backup.restore_history import LostRevision
+from etcd_operator.core.backup.lineage import cluster_timeline_id
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
 
@@ -81,18 +80,15 @@ def events_for_status_change(before: EtcdClusterStatus, after: EtcdClusterStatus
     return events + [event for operation in OPERATIONS for event in operation.events(before, after)]
 
 
-def events_for_lost_revision(
-    lost: LostRevision | None, before: EtcdClusterStatus, after: EtcdClusterStatus
-) -> list[Event]:
-    """Report the observed loss once. A recreated EtcdCluster also gains the old entries of its volumes."""
-    if lost is None or lost.entry in (before.restore_history or ()) or lost.entry not in (after.restore_history or ()):
+def events_for_new_timeline(cause: str, before: EtcdClusterStatus, after: EtcdClusterStatus) -> list[Event]:
+    """Report a new timeline once. `cause` is `AppliedCluster.new_timeline_cause`."""
+    if not cause or cluster_timeline_id(before) == cluster_timeline_id(after):
         return []
     message = (
-        f"etcd is behind revision {lost.revision}, which the backup of {timestamp(lost.time)} has. Its volumes "
-        "may have been rolled back. Restore the point that its schedule offers, or else that backup. To keep the "
-        "present data, restart the clients that watch it, such as API servers."
+        f"{cause} Backups continue in the new timeline {cluster_timeline_id(after)}. If writes were lost, restore "
+        "an earlier backup, or else restart the clients that watch etcd, such as API servers."
     )
-    return [Event(type="Warning", reason="RevisionDecreased", message=message)]
+    return [Event(type="Warning", reason="TimelineStarted", message=message)]
 
 
 def _condition_event(old: Condition | None, new: Condition) -> Event | None:

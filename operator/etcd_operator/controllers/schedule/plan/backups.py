@@ -11,21 +11,16 @@ from etcd_operator.core.backup.identity import is_recreated
 from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import accepted_entries, contents_of
-from etcd_operator.core.backup.restore_history import format_history
 from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_scheduled_time, scheduled_name
 from etcd_operator.core.backup.store_access import store_identity
-from etcd_operator.core.kube.names import GROUP, PRUNE_SEGMENTS, REPLACES_ANNOTATION, RESTORE_HISTORY, Manifest
+from etcd_operator.core.kube.names import GROUP, PRUNE_SEGMENTS, REPLACES_ANNOTATION, Manifest
 
 #: Limits the names read from `REPLACES_ANNOTATION` to bound memory use. Anyone who can edit a backup can set it.
 _MAX_REPLACED_BACKUPS = 100
 
 
-def build_backup(schedule: EtcdBackupSchedule, run: Run, history: Collection[str] = ()) -> Manifest:
-    """Build the EtcdBackup for a run. It has no owner, so deleting the schedule keeps the backups.
-
-    Args:
-        history: Entries that the backup must store, although the EtcdCluster may not have them.
-    """
+def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
+    """Build the EtcdBackup for a run. It has no owner, so deleting the schedule keeps the backups."""
     spec, metadata = schedule.spec, schedule.metadata
     replaces = {REPLACES_ANNOTATION: ",".join(record.name for record in run.replaces)} if run.replaces else {}
     return {
@@ -35,7 +30,7 @@ def build_backup(schedule: EtcdBackupSchedule, run: Run, history: Collection[str
             "name": scheduled_name(metadata.name, run.scheduled_at, is_extra=run.is_extra),
             "namespace": metadata.namespace,
             "labels": {SCHEDULE_LABEL: metadata.name},
-            "annotations": replaces | ({RESTORE_HISTORY: format_history(history)} if history else {}),
+            "annotations": replaces,
         },
         "spec": {
             "clusterRef": {"name": spec.cluster_ref.name},
@@ -73,7 +68,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         confirmed=status.warning not in ("WithoutQuorum", "RestoreNotTested"),
         untested=status.warning == "RestoreNotTested",
         terminating=metadata.deletion_timestamp is not None,
-        cluster_id=status.cluster_id or "",
+        cluster_id=etcd_backup.timeline_id,
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
         snapshot_sha256=status.snapshot_sha256 or "",

@@ -11,12 +11,11 @@ from datetime import datetime, timedelta
 from etcd_operator.api.catalog import CatalogSummary, StoredPoint
 from etcd_operator.controllers.schedule.plan.store_check import checked_catalog
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.core.backup.restore_history import LostRevision, forks, lost_revisions
+from etcd_operator.core.backup.restore_history import forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
 from etcd_operator.core.catalog.selection import (
     LATER_WRITES_ADVICE,
-    VOLUME_COPY_EXPLANATION,
     Query,
     describe_candidates,
     schedule_restore_command,
@@ -24,7 +23,6 @@ from etcd_operator.core.catalog.selection import (
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
 from etcd_operator.core.continuous.segments import cluster_id_of
 from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
 
 #: The time of a condition is rounded down, and a report takes time to arrive.
@@ -92,25 +90,12 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
             "If it is a drill, give it its own prefix or path.",
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
         ) + _describe_acceptance(observed, max(head.last_time for head in pause.histories), has_writer=True)
-    if any(item.may_be_drill for item in pause.stored):
-        return sentences(
-            f"Retention is paused, and a restore of the latest data is refused. {VOLUME_COPY_EXPLANATION}",
-            "If one is a drill, give it its own prefix or path, and follow the rest of this advice only in production.",
-            f"If data was lost, run `{query.command} --latest` to see the candidates.",
-        ) + _describe_acceptance(observed, _after_last(pause.stored))
     cause = (
         _describe_held(observed, pause.held) if pause.held else f"the latest backup may lack data. {HOLD_EXPLANATION}"
     )
-    remedy = "If data was lost, restore a backup by name."
-    if lost := _find_loss_after(observed, pause.held):  # The held backup itself may have none of the lost writes.
-        cause = (
-            f"etcd has lost writes that it had at {timestamp(lost.time)}, at revision {lost.revision}. Its volumes may "
-            "have been rolled back."
-        )
-        remedy = "To get them back, restore that revision from the store that has it."
     if not pause.stored:
         advice = _annotate_command(observed, observed.good_backups[-1])
-        return f"Retention is paused, because {cause} {remedy}{advice}"
+        return f"Retention is paused, because {cause} If data was lost, restore a backup by name.{advice}"
     omitted = max(len(pause.held) - len({point.backup for point in pause.stored}), 0)
     return sentences(
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
@@ -118,13 +103,6 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
         LATER_WRITES_ADVICE if observed.has_segments else "",
         describe_candidates(map(candidate_of, pause.stored), query, omitted=omitted),
     ) + _describe_acceptance(observed, _after_last(pause.stored))
-
-
-def _find_loss_after(observed: Observation, held: Sequence[Contents]) -> LostRevision | None:
-    """Return the last lost revision, if that is the only cause of the pause."""
-    if len(held) != 1 or held[0].name not in observed.succession.only_rolled_back:
-        return None
-    return next(filter(held[0].precedes, lost_revisions(observed.lost_revisions)[-1:]), None)
 
 
 def _after_last(points: Sequence[StoredPoint]) -> datetime:

@@ -33,15 +33,15 @@ from etcd_operator.core.backup.restore_history import (
     request_entries,
     with_site,
 )
-from etcd_operator.core.continuous.segments import Span
+from etcd_operator.core.continuous.segments import Span, cluster_id_of
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
-from etcd_operator.core.kube.names import SETTINGS_DIGEST
+from etcd_operator.core.kube.names import DIVERGED_TIMELINE, HELPER_FOR, SETTINGS_DIGEST
 from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
-from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, Step
+from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, MergePatch, Step
 
 #: At 8,000 to 30,000 revisions per second, a replay of this many takes 5 to 20 minutes.
 MAX_REPLAY_REVISIONS = 10_000_000
@@ -87,11 +87,20 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
     # Applying it again fits the resources into a LimitRange that has changed.
-    is_intact = live and live.replicas == 1 and live.condition("ReplicaFailure").status != "True"
+    is_intact = live and live.owners and live.replicas == 1 and live.condition("ReplicaFailure").status != "True"
     if live and is_intact and live.annotations.get(SETTINGS_DIGEST) == settings:
         return ()
     deployment["metadata"]["annotations"][SETTINGS_DIGEST] = settings
     return ApplyPolicy(manifest=policy) if policy else _delete_policy(observed), Apply(manifest=deployment)
+
+
+def report_divergence(observed: Observation) -> tuple[Step, ...]:
+    """Tell the EtcdCluster that the recorder has found another history. Its controller then starts a new timeline."""
+    report = observed.recorder.report
+    if report is None or not observed.timeline_id or cluster_id_of(report.diverged_timeline) != observed.timeline_id:
+        return ()
+    body = {"metadata": {"annotations": {DIVERGED_TIMELINE: observed.timeline_id}}}
+    return (MergePatch(kind="EtcdCluster", name=observed.schedule.spec.cluster_ref.name, body=body),)
 
 
 def stop_unwanted_recorder(observed: Observation) -> tuple[Step, ...]:
@@ -113,9 +122,12 @@ def _delete_policy(observed: Observation) -> Step:
 
 
 def _has_name_conflict(observed: Observation) -> bool:
-    live = observed.recorder.deployment
-    owners = (live.metadata.get("ownerReferences") or ()) if live else ()
-    return live is not None and all(owner.get("uid") != observed.schedule.metadata.uid for owner in owners)
+    live, schedule = observed.recorder.deployment, observed.schedule
+    if live is None:
+        return False
+    if not live.owners:  # Velero drops the owners. Such a recorder must not keep recording the original's timeline.
+        return live.annotations.get(HELPER_FOR) != f"{schedule.kind}/{schedule.metadata.name}"
+    return all(owner.get("uid") != schedule.metadata.uid for owner in live.owners)
 
 
 def _find_obstacle(observed: Observation) -> _Obstacle | None:
@@ -171,16 +183,20 @@ def _needs_base(observed: Observation) -> bool:
 
 
 def _has_unstored_history(observed: Observation) -> bool:
-    """Whether an EtcdRestore has ended or a revision was lost. Only a backup takes that to the store.
+    """Whether an EtcdRestore has ended, or a copy of the volumes has started a timeline.
 
-    Until then, a rebuild has to ask which data is wanted, and lets a failed restore from Git run after all.
+    Only a backup takes that to the store. Until then, a rebuild can return earlier data or has to ask, and lets a
+    failed restore from Git run after all.
     """
     history = observed.cluster.restore_history or ()
-    if observed.is_suspended or not observed.cluster.is_available or _may_share_store_with_original(observed):
+    if observed.is_suspended or not observed.cluster.is_available:
         return False
     completed = [backup for backup in observed.backups if backup.completed]
+    is_on_copied_volumes = observed.timeline_id != observed.cluster.cluster_id
+    if is_on_copied_volumes and all(backup.cluster_id != observed.timeline_id for backup in completed):
+        return True
     requests = set(request_entries(history)).difference(*(backup.contents.history for backup in completed))
-    return bool(requests) or observed.has_loss_unknown_to(completed)
+    return bool(requests) and not _may_share_store_with_original(observed)
 
 
 def _may_share_store_with_original(observed: Observation) -> bool:
@@ -210,7 +226,7 @@ def next_base_time(observed: Observation) -> datetime | None:
         unusable = takewhile(lambda item: not item.good, observed.backups[::-1])
         stored_in_vain = sum(backup.completed for backup in unusable)
         return last.created_at + FAILED_BASE_INTERVAL * (1 << min(stored_in_vain, MAX_BASE_DOUBLINGS))
-    if not last.is_extra or last.cluster_id != observed.cluster.cluster_id:
+    if not last.is_extra or last.cluster_id != observed.timeline_id:
         return None
     return last.created_at + _extra_base_interval(observed)
 
@@ -218,7 +234,7 @@ def next_base_time(observed: Observation) -> datetime | None:
 def _extra_base_interval(observed: Observation) -> timedelta:
     """Slow down if the recorder keeps losing its place, because each gap needs a base of its own."""
     recent = (backup for backup in observed.base_backups if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
-    count = sum(backup.is_extra and backup.cluster_id == observed.cluster.cluster_id for backup in recent)
+    count = sum(backup.is_extra and backup.cluster_id == observed.timeline_id for backup in recent)
     excess = min(max(count - PROMPT_EXTRA_BASES, 0), MAX_BASE_DOUBLINGS)
     return min(EXTRA_BASE_INTERVAL * (1 << 2 * excess), MAX_EXTRA_BASE_INTERVAL)
 
@@ -260,7 +276,7 @@ def _describe_missing_base(observed: Observation) -> Problem | None:
 
 def describe_last_window(observed: Observation) -> str:
     """Say which moments of the cluster's present data can be restored. Return "" if none can, or none are recorded."""
-    windows = [window for window in restore_windows(observed) if window.cluster_id == observed.cluster.cluster_id]
+    windows = [window for window in restore_windows(observed) if window.cluster_id == observed.timeline_id]
     if not windows or not should_record(observed):
         return ""
     start, end = windows[-1].start, windows[-1].end

@@ -9,7 +9,6 @@ from etcd_operator.api.continuous import ReplayTest
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import base_of, should_record
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_pod import StoreRun, delete_store_pod, may_have_egress_rules
 from etcd_operator.core.continuous.protocol import ReplayTestTask
 from etcd_operator.core.continuous.replay_pod import ReplayTestPod, replay_pod_name
@@ -28,9 +27,7 @@ def untested_bases(observed: Observation) -> tuple[BackupRecord, BackupRecord] |
     is_tested = last_test is not None and last_test.backup == second.name
     if is_tested or first.cluster_id != second.cluster_id or first.revision >= second.revision:
         return None
-    # After a rollback of the volumes, the bases have different histories, and a test would invalidate the first one's.
-    losses = lost_revisions(observed.lost_revisions)
-    return None if any(first.taken_at <= lost.time < second.taken_at for lost in losses) else (first, second)
+    return first, second
 
 
 def find_due_test(observed: Observation) -> StoreRun | None:

@@ -16,7 +16,6 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.controllers.schedule.state.recording import present_base
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
-from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
@@ -47,7 +46,7 @@ def plan_run(observed: Observation, timetable: Timetable) -> Plan:
     if (restore := observed.cluster.restore) and _is_switching(observed.cluster, restore):
         problem = run_not_started(sentences("The next backup is waiting for a restore to finish.", restore.message))
         return Plan(problem=problem, requeue_after=RESTORE_POLL_SECONDS)
-    manifest = build_backup(observed.schedule, run, observed.lost_revisions)
+    manifest = build_backup(observed.schedule, run)
     name = manifest["metadata"]["name"]
     replaced = [f"EtcdBackup {name} replaces {old.name}, which has not finished. {old.message}" for old in run.replaces]
     event = Event(type="Normal", reason="BackupReplaced", message=sentences(*replaced)) if replaced else None
@@ -81,8 +80,6 @@ def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[Backu
     spec, succession = observed.schedule.spec, observed.succession
     if spec.retention is None or succession.held or find_pause(observed):
         return ()
-    if observed.has_loss_unknown_to(observed.good_backups):
-        return ()  # The next good backup stores the loss. Only then does `succession` hold the earlier one.
     expired = expired_backups(observed.backups, spec.retention, timetable, succession)
     if spec.continuous.enabled and spec.retention.max_age:
         # The oldest moment within maxAge is replayed from a base that is older.
@@ -103,7 +100,7 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     remaining = [item for item in remaining if item.store == record.store] or remaining
     bases = [item for item in remaining if not item.has_released_segments]
     # A reference outlives its period only for comparisons. It would keep all later segments forever.
-    references = observed.succession.references - _bases_of_lost_writes(observed)
+    references = observed.succession.references
     if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
         return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = [item for item in bases if item.name in references and item.revision < record.revision]
@@ -116,13 +113,6 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
         for item in outlived
     )
     return *releases, *delete_backup(record, first_needed)
-
-
-def _bases_of_lost_writes(observed: Observation) -> set[str]:
-    """Return the backups whose segments can have rolled-back writes, and whose timeline no longer grows."""
-    losses = lost_revisions(observed.lost_revisions)
-    ended = (backup for backup in observed.backups if backup.cluster_id != observed.cluster.cluster_id)
-    return {backup.name for backup in ended if any(map(backup.contents.precedes, losses))}
 
 
 def delete_backup(record: BackupRecord, first_needed: int | None = None) -> tuple[Step, ...]:

@@ -1,6 +1,5 @@
 """The observed state of an EtcdBackupSchedule, which is the only input to its rules and status."""
 
-from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Literal
@@ -10,9 +9,9 @@ from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.lineage import cluster_lineage, cluster_timeline_id
 from etcd_operator.core.backup.missing import Presence
-from etcd_operator.core.backup.restore_history import acceptances, forks, latest_lost_revisions
+from etcd_operator.core.backup.restore_history import acceptances, forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
@@ -217,21 +216,15 @@ class Observation:
         return next((item.catalog for item in reversed(self.backups) if item.catalog and item.store == store), None)
 
     @property
+    def timeline_id(self) -> str:
+        """The ID of the cluster's present timeline, or "" if it is unknown."""
+        return cluster_timeline_id(self.cluster)
+
+    @property
     def known_cluster(self) -> KnownCluster:
         key = f"{self.schedule.metadata.namespace}/{self.schedule.spec.cluster_ref.name}"
         entries = (entry for backup in self.backups for entry in backup.accepted)
         return known_cluster_of(key, self.cluster, {*entries, *self.accepted})
-
-    @property
-    def lost_revisions(self) -> tuple[str, ...]:
-        """The history entries of the rollbacks of volumes that the cluster, the recorder or a backup has reported."""
-        reported = self.recorder.report.lost_revisions if self.recorder.report else ()
-        inherited = (entry for backup in self.backups for entry in backup.contents.history)
-        return latest_lost_revisions({*(self.cluster.restore_history or ()), *reported, *inherited})
-
-    def has_loss_unknown_to(self, backups: Iterable[BackupRecord]) -> bool:
-        """Whether some lost revision is in the history of none of these backups."""
-        return bool(set(self.lost_revisions).difference(*(backup.contents.history for backup in backups)))
 
     @property
     def accepted_at(self) -> datetime | None:

@@ -8,7 +8,6 @@ from itertools import pairwise
 from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.core.backup.restore_history import lost_revisions
 from etcd_operator.core.continuous.segments import (
     Recording,
     Span,
@@ -46,7 +45,7 @@ def current_span(observed: Observation) -> Span | None:
     report = observed.recorder.report
     if not should_record(observed) or report is None or report.idle is None or seconds_until_late(observed) < 0:
         return None
-    return report.idle if cluster_id_of(report.idle.timeline) == observed.cluster.cluster_id else None
+    return report.idle if cluster_id_of(report.idle.timeline) == observed.timeline_id else None
 
 
 def present_base(observed: Observation) -> BackupRecord | None:
@@ -67,7 +66,6 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
         latest_revision=backup.revision,
         started_at=backup.taken_at,
         completed_at=backup.completed_at or backup.created_at,
-        losses=tuple(lost_revisions(backup.contents.history)),
     )
 
 

@@ -28,7 +28,7 @@ from etcd_operator.controllers.cluster.operations.storage.retention import reser
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, Fork, Origin
+from etcd_operator.core.backup.restore_history import Fork, Origin, replaced_entries
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.status import has_failed, helper_status, is_retry_due
@@ -121,9 +121,8 @@ def _cluster_after_bump(state: ClusterState, recovery: Recovery, origin: Origin 
     applied = replace(state.applied, bootstrap_id=recovery.directory_id, members=(recovery.member,))
     member_id = applied.initial_member_id(recovery.member)
     member = replace(applied.member_record(recovery.member), directory_id=recovery.directory_id, member_id=member_id)
-    previous_id = state.applied.cluster_id
-    fork = Fork(parent=previous_id, revision=None, child=applied.initial_cluster_id, time=state.observed.at)
-    entries = {previous_id + REPLACED_SUFFIX, fork.entry}
+    fork = Fork(parent=applied.timeline_id, revision=None, child=applied.initial_cluster_id, time=state.observed.at)
+    entries = {*replaced_entries(applied.cluster_id, applied.restore_history), fork.entry}
     if origin:
         entries.add(origin.entry_for(fork.child))
     return replace(

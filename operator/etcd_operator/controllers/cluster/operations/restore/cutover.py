@@ -38,7 +38,14 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import stale_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.observation import RestoredKeys
-from etcd_operator.core.backup.restore_history import REPLACED_SUFFIX, UNKNOWN_PARENT_PREFIX, Acceptance, Fork, lineage
+from etcd_operator.core.backup.restore_history import (
+    UNKNOWN_PARENT_PREFIX,
+    Acceptance,
+    Fork,
+    lineage,
+    replaced_entries,
+    timeline_id_of,
+)
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.timestamps import timestamp
 
@@ -127,9 +134,13 @@ def _cluster_after_cutover(state: ClusterState, restore: PendingRestore) -> Appl
     applied, now = state.applied, timestamp(state.observed.at)
     new = replace(applied, bootstrap_id=restore.directory_id, members=restore.members)
     template_hash = _common_template_hash(applied)
+    claim_uids = dict(zip(restore.members, restore.staged_claim_uids, strict=False))
     member_records = {
         member: MemberRecord(
-            directory_id=restore.directory_id, member_id=new.initial_member_id(member), template_hash=template_hash
+            directory_id=restore.directory_id,
+            member_id=new.initial_member_id(member),
+            template_hash=template_hash,
+            claim=claim_uids.get(member, ""),
         )
         for member in restore.members
     }
@@ -182,11 +193,12 @@ def _describe_fork(state: ClusterState, restore: PendingRestore, cluster_id: str
     """Say where the data of the etcd cluster with the new ID comes from."""
     undone, now = state.applied.restored, state.observed.at
     if restore.rollback and undone:
-        return Fork(parent=undone.previous_cluster_id, revision=None, child=cluster_id, time=now)
+        parent = timeline_id_of(undone.previous_cluster_id, state.applied.restore_history)
+        return Fork(parent=parent, revision=None, child=cluster_id, time=now)
     parent = restore.source_cluster_id or UNKNOWN_PARENT_PREFIX + restore.directory_id
     request = pending_restore_request(state)
     # Staging can wait for days. What a parent elsewhere stores meanwhile must remain a history of its own.
-    selected_at = request.selected_at if request and parent != state.applied.cluster_id else None
+    selected_at = request.selected_at if request and parent != state.applied.timeline_id else None
     return Fork(parent=parent, revision=restore.revision, child=cluster_id, time=selected_at or now)
 
 
@@ -202,7 +214,7 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_i
     if (request := pending_restore_request(state)) and request.accepted_at:
         entries.add(Acceptance(cluster_id=cluster_id, time=request.accepted_at).entry)
     if applied.bootstrapped:
-        return entries | {applied.cluster_id + REPLACED_SUFFIX}
+        return entries | replaced_entries(applied.cluster_id, applied.restore_history)
     if applied.spec.bootstrap.from_:
         entries.add(bootstrap_history_entry(applied.spec.bootstrap))
     return entries

@@ -221,7 +221,7 @@ def _begin_cutover(state: ClusterState, restore: PendingRestore, volumes: list[S
         revision=backup.revision if backup else (previous.revision_before if previous else 0),
         latest_revision=backup.latest_revision if backup else 0,
         keys=backup.keys if backup else None,
-        source_cluster_id=backup.cluster_id if backup else "",
+        source_cluster_id=backup.timeline_id if backup else "",
         inherited=backup.inherited if backup else (),
     )
     stop = record_restore(applied, stopping, "All volumes are staged. Stopping the members.")

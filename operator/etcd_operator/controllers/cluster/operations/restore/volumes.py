@@ -16,7 +16,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_backup
 from etcd_operator.core.backoff import Backoff
-from etcd_operator.core.backup.restore_history import Origin, inherited_entries, split_history
+from etcd_operator.core.backup.restore_history import SOURCE_SUFFIX, Origin, inherited_entries, split_history
 from etcd_operator.core.etcd.fence import MAX_FENCES
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
@@ -45,7 +45,7 @@ class DownloadedBackup:
 
     The snapshot's revision is between `revision` and `latest_revision`, inclusive.
     `keys` is the key count at `revision`, or `None` if an imported snapshot has too many to count.
-    `cluster_id` is that of the etcd cluster that was backed up, or "" for an imported snapshot.
+    `cluster_id` and `timeline_id` are those of the data that was backed up, or "" for an imported snapshot.
     `inherited` has the entries that it adds to the restore history.
     """
 
@@ -56,6 +56,7 @@ class DownloadedBackup:
     sha256: str
     is_auth_enabled: bool
     cluster_id: str
+    timeline_id: str
     inherited: tuple[str, ...]
 
 
@@ -178,7 +179,11 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
     status = helper_status(pod, FETCH_CONTAINER)
     if not isinstance(status, Succeeded):
         return None
-    cluster_id = str(status.result.get("cluster_id"))
+    cluster_id = _valid_id(status.result.get("cluster_id"))
+    timeline_id = _valid_id(status.result.get("timeline_id")) or cluster_id
+    inherited = inherited_entries(split_history(str(status.result.get("inherited", ""))))
+    if timeline_id != cluster_id:  # The fork names only the timeline, but bindings know the data by its cluster ID.
+        inherited += (cluster_id + SOURCE_SUFFIX,)
     try:
         return DownloadedBackup(
             revision=int(status.result["revision"]),
@@ -187,11 +192,16 @@ def _downloaded_backup(pod: Pod) -> DownloadedBackup | None:
             version=str(status.result["etcd_version"]),
             sha256=str(status.result["snapshot_sha256"]),
             is_auth_enabled=bool(status.result.get("auth_enabled")),
-            cluster_id=cluster_id if re.fullmatch("[0-9a-f]{1,16}", cluster_id) else "",
-            inherited=inherited_entries(split_history(str(status.result.get("inherited", "")))),
+            cluster_id=cluster_id,
+            timeline_id=timeline_id,
+            inherited=inherited,
         )
     except (ValueError, KeyError, TypeError):
         return None
+
+
+def _valid_id(reported: object) -> str:
+    return reported if isinstance(reported, str) and re.fullmatch("[0-9a-f]{1,16}", reported) else ""
 
 
 def node_of_volume(state: ClusterState, member: str) -> str:

@@ -40,6 +40,7 @@ from etcd_operator.controllers.cluster.state.applied.rendering import (
     target_spec,
     with_initial_hash,
 )
+from etcd_operator.controllers.cluster.state.applied.timeline import with_current_timeline
 from etcd_operator.controllers.cluster.state.applied.upgrade import (
     has_saved_snapshots,
     is_storage_version_current,
@@ -70,7 +71,6 @@ from etcd_operator.controllers.cluster.state.records.cluster import (
     volume_records,
 )
 from etcd_operator.controllers.cluster.state.records.members import compute_member_records
-from etcd_operator.core.backup.restore_history import MAX_HISTORY_ENTRIES
 from etcd_operator.core.kube.names import CLUSTER_ID, RESTART, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
@@ -139,9 +139,10 @@ def compute_applied_cluster(observed: Observation, evidence: BootstrapProof) -> 
         base = _with_empty_start(base, cluster_record.empty_start)
     if not evidence.cluster_id:
         return base
-    base = _with_lost_revision(observed, _with_later_source(observed, base))
+    base = _with_later_source(observed, base)
     member_records = compute_member_records(observed, base, records)
     applied = replace(base, members=observed.names.sorted(member_records), member_records=member_records)
+    applied = with_current_timeline(observed, applied)
     applied = replace(applied, next_member=_find_member_to_provision(observed, applied))
     applied = _with_rollout_target(observed, with_downgraded_log_version(observed, applied))
     return replace(applied, stateful_set_hash=_stateful_set_hash(observed, applied))
@@ -186,14 +187,6 @@ def _with_later_source(observed: Observation, applied: AppliedCluster) -> Applie
     if reports_skipped_backup(status) or empty_start_entry(bootstrap) in applied.restore_history:
         return applied
     return replace(applied, restore_history=applied.restore_history | {bootstrap_history_entry(bootstrap)})
-
-
-def _with_lost_revision(observed: Observation, applied: AppliedCluster) -> AppliedCluster:
-    """Record that etcd is behind a backup. Later backups store the entry, even if etcd has passed that one by then."""
-    lost = observed.lost_revision
-    if lost is None or lost.cluster_id != applied.cluster_id or len(applied.restore_history) >= MAX_HISTORY_ENTRIES:
-        return applied
-    return replace(applied, restore_history=applied.restore_history | {lost.entry})
 
 
 def reports_skipped_backup(status: EtcdClusterStatus) -> bool:

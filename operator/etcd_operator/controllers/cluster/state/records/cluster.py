@@ -24,7 +24,12 @@ from etcd_operator.controllers.cluster.state.records.volumes import (
     unreadable_keys,
     volume_record,
 )
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, LOST_SUFFIX, former_cluster_ids, split_history
+from etcd_operator.core.backup.restore_history import (
+    ABANDONED_SUFFIX,
+    TIMELINE_SUFFIX,
+    former_cluster_ids,
+    split_history,
+)
 from etcd_operator.core.kube.names import (
     CLUSTER_ID,
     CLUSTER_RECORD,
@@ -155,14 +160,14 @@ def volume_records(observed: Observation) -> dict[str, VolumeRecord]:
 def recorded_restore_history(observed: Observation, cluster_id: str) -> frozenset[str]:
     """Merge all copies of the restore history of the etcd cluster with this ID.
 
-    From the status, only abandoned requests and lost revisions are used, because they can be recorded there
-    first. Its other entries are unreliable: the status may list a restore whose record was lost before any member
+    From the status, only abandoned requests and the starts of timelines are used, because they can be recorded
+    there first. Its other entries are unreliable: the status may list a restore whose record was lost before any member
     started, and which therefore did not take effect.
     """
     if not cluster_id:
         return frozenset()
     reported = observed.cluster.status.restore_history or ()
-    history = {entry for entry in reported if entry.endswith((ABANDONED_SUFFIX, LOST_SUFFIX))}
+    history = {entry for entry in reported if entry.endswith((ABANDONED_SUFFIX, TIMELINE_SUFFIX))}
     for manifest in (*record_objects(observed), *observed.objects.claims.values()):
         if annotations_of(manifest).get(CLUSTER_ID) == cluster_id:
             history |= split_history(annotations_of(manifest).get(RESTORE_HISTORY, ""))

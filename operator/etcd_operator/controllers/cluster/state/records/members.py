@@ -47,8 +47,17 @@ def compute_member_records(
     recorded = next((record.members for record in stored_records(observed) if record.members), {})
     records = _merge_member_sources(observed, base, volumes, recorded)
     if not base.in_memory:
-        return records
+        return {name: _with_claim(record, recorded.get(name), volumes.get(name)) for name, record in records.items()}
     return {name: _with_pod(observed, base, name, record, recorded.get(name)) for name, record in records.items()}
+
+
+def _with_claim(record: MemberRecord, recorded: MemberRecord | None, volume: VolumeRecord | None) -> MemberRecord:
+    """Carry over the stored UID of the member's claim. Only the claim has it if the EtcdCluster was recreated."""
+    if recorded is not None and recorded.member_id == record.member_id and recorded.claim:
+        return replace(record, claim=recorded.claim)
+    if volume is not None and volume.member_id == record.member_id:
+        return replace(record, claim=volume.claim_uid)
+    return record
 
 
 def _with_pod(

@@ -31,6 +31,7 @@ class VolumeRecord:
 
     member: str
     cluster_id: str
+    claim_uid: str
     member_id: str
     directory_id: str
     members: tuple[str, ...]
@@ -48,6 +49,7 @@ def volume_record(claim: Claim, member: str) -> VolumeRecord | None:
     return VolumeRecord(
         member=member,
         cluster_id=values[n.CLUSTER_ID],
+        claim_uid=values.get(n.CLAIM_UID, ""),
         member_id=values.get(n.MEMBER_ID, ""),
         directory_id=values[n.DIRECTORY_ID_ANNOTATION],
         members=tuple(filter(None, values.get(n.MEMBERS, "").split(","))) or (member,),
@@ -61,6 +63,7 @@ def volume_annotations(applied: AppliedCluster, member: str, member_id: str) -> 
     return {
         n.ORIGIN: applied.names.origin,
         n.CLUSTER_ID: applied.cluster_id,
+        n.CLAIM_UID: applied.member_record(member).claim,
         n.MEMBER_ID: member_id,
         n.MEMBER_STATE: MEMBER_ACTIVE,
         n.DIRECTORY_ID_ANNOTATION: applied.member_record(member).directory_id,

@@ -1,7 +1,6 @@
 """Only a quorum's answer to a new read shows that etcd is behind a backup."""
 
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Any, cast
 
 import pytest
@@ -9,8 +8,8 @@ import pytest
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.cache_store import Entry
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
-from etcd_operator.controllers.cluster.observe.lost_revision import find_lost_revision
-from etcd_operator.core.backup.restore_history import LostRevision
+from etcd_operator.controllers.cluster.observe.revision import find_backup_ahead
+from etcd_operator.controllers.cluster.state.observation import BackupRevision
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Page, hex_id
 from etcd_operator.core.kube.names import Manifest
@@ -46,7 +45,7 @@ def backup(day: int, revision: int, cluster: str = "a", **status: Any) -> Manife
     }
 
 
-async def find(etcd: Etcd, *backups: Manifest, has_quorum: bool = True) -> LostRevision | None:
+async def find(etcd: Etcd, *backups: Manifest, has_quorum: bool = True) -> BackupRevision | None:
     """All members have reported revision 100."""
     cache = WatchCache(cast("Any", None))
     cache.expect(ETCDBACKUPS, None)
@@ -59,12 +58,12 @@ async def find(etcd: Etcd, *backups: Manifest, has_quorum: bool = True) -> LostR
         if answer.status
     }
     endpoints = dict.fromkeys(answers, Endpoint(address="127.0.0.1:2379"))
-    return await find_lost_revision(cast("Any", etcd), cache, OBSERVED.names, answers, endpoints)
+    return await find_backup_ahead(cast("Any", etcd), cache, OBSERVED.cluster, answers, endpoints)
 
 
-async def test_lost_revision_is_that_of_the_last_backup_that_is_ahead() -> None:
+async def test_backup_that_is_furthest_ahead_is_found() -> None:
     found = await find(Etcd(110), backup(1, 150), backup(2, 200, phase="Running"), backup(3, 105))
-    assert found == LostRevision(cluster_id=CLUSTER_ID, revision=200, time=datetime(2026, 1, 2, tzinfo=UTC))
+    assert found == BackupRevision(name="day-2", timeline_id=CLUSTER_ID, revision=200)
 
 
 @pytest.mark.parametrize("revision", [200, None], ids=["outdated-report", "read-hangs"])
@@ -82,6 +81,7 @@ async def test_members_without_a_quorum_prove_nothing() -> None:
         backup(1, 100),
         backup(1, 200, cluster="b"),
         backup(1, 200, clusterID="e2"),
+        backup(1, 200, timelineID="e2"),
         backup(1, 200, warning="Corrupt"),
         backup(1, 200, phase="Failed"),
     ],
