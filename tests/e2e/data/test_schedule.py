@@ -3,7 +3,15 @@
 import pytest
 
 from devtools.s3_server import S3Server
-from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, store_of, stored_files, wait_backup_state
+from e2e.framework.backups import (
+    apply_backup,
+    apply_s3_secrets,
+    s3_store,
+    start_recording,
+    store_of,
+    stored_files,
+    wait_backup_state,
+)
 from e2e.framework.cluster import Etcd, Manifest
 from localcluster.cluster import Cluster as LocalCluster
 
@@ -94,7 +102,7 @@ def test_rollback_of_the_volume_pauses_retention_although_etcd_has_caught_up(
     wait_backup_state(etcd, OLD, "Completed")
 
     run("signal SIGSTOP; rm -rf ./*; cp -a ../copy/. .; signal SIGKILL")
-    etcd.wait_event("RevisionDecreased", "behind revision 3,", timeout=90)
+    etcd.wait_event("TimelineStarted", "behind revision 3 ", timeout=90)
     etcd.wait_reconciled()
     for key in ("new", "newer"):
         etcd.put(key, "yes")
@@ -109,3 +117,33 @@ def test_rollback_of_the_volume_pauses_retention_although_etcd_has_caught_up(
     )["status"]
     assert [backup["name"] for backup in status["heldBackups"]] == [OLD]
     assert f"--from {OLD} --at 3" in status["message"]
+
+
+def test_cluster_on_restored_pvcs_records_a_new_timeline(etcd: Etcd, s3: S3Server) -> None:
+    """Velero restores a PVC with its annotations and a new UID, and binds it to a copy of the volume."""
+    cluster, target = etcd.cluster, ("etcdbackupschedules", etcd.namespace, etcd.name)
+    etcd.create(members=1)
+    etcd.put("kept", "yes")
+    start_recording(etcd, s3)
+    cluster_id, (claim,) = etcd.status()["clusterID"], etcd.claims().values()
+    name, volume = claim["metadata"]["name"], claim["spec"]["volumeName"]
+
+    cluster.kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}')
+    etcd.delete()
+    cluster.kubectl("-n", etcd.namespace, "delete", "pvc", name)
+    cluster.kubectl("patch", "pv", volume, "-p", '{"spec": {"claimRef": null}}')
+    annotations = {key: value for key, value in claim["metadata"]["annotations"].items() if "externaletcd.io" in key}
+    metadata = {"name": name, "namespace": etcd.namespace, "labels": claim["metadata"]["labels"]}
+    metadata["annotations"] = annotations
+    cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim["spec"]})
+    etcd.create(members=1)
+    cluster.kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}')
+    etcd.wait_event("TimelineStarted", "new PVCs")
+
+    def records_another_timeline(observed: Manifest) -> bool:
+        *_, window = observed["status"].get("restoreWindows") or [{"end": ""}]
+        return "end" not in window and window["clusterID"] != cluster_id and "heldBackups" in observed["status"]
+
+    status = cluster.wait_for_one(records_another_timeline, *target, what="a new timeline", timeout=120)["status"]
+    assert [backup["clusterID"] for backup in status["heldBackups"]] == [cluster_id]
+    assert (etcd.status()["clusterID"], etcd.read("kept")) == (cluster_id, "yes")

@@ -136,7 +136,7 @@ def test_empty_pvcs_start_no_timeline(world: Simulation, lost: Sequence[str]) ->
         world.user.recover("a", "a-2", accept_data_loss=True)
     world.settle()
     run_schedule(world, 2)
-    assert world.is_ready(*CLUSTER) and world.is_ready(*SCHEDULE), world.describe()
+    assert (world.is_ready(*CLUSTER), world.is_ready(*SCHEDULE)) == (True, True), world.describe()
     assert not timeline_events(world)
 
 
