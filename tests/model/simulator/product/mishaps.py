@@ -270,10 +270,13 @@ def _note_backups_ahead_of_etcd(scene: Scene, lost: Set[str]) -> None:
             world.ledger.rolled_back_in[stored.serial] |= lost & stored.keys
 
 
-def _data_directories(scene: Scene) -> list[tuple[int, int, object]]:
-    """Return what identifies each data directory of the cluster, and its member list."""
+def _data_directories(scene: Scene) -> list[tuple[int, int, object, bool]]:
+    """Return what identifies each data directory of the cluster, its member list, and its authentication."""
     directories = (data for claim in scene.world.claims(scene.cluster) for data in scene.world.data_of(claim))
-    return [(data.cluster_id, data.member_id, copy.deepcopy(data.membership)) for data in directories]
+    return [
+        (data.cluster_id, data.member_id, copy.deepcopy(data.membership), data.applied.auth_enabled)
+        for data in directories
+    ]
 
 
 def _move_volumes(scene: Scene) -> None:
