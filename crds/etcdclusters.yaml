@@ -2500,10 +2500,9 @@ spec:
                         the backup
                       rule: '!has(self.decryption) || has(self.from)'
                     - fieldPath: .startEmptyIfNoBackup
-                      message: requires spec.bootstrap.from with only store or scheduleRef. To name a point, remove
+                      message: requires spec.bootstrap.from with store or scheduleRef, and without snapshot. Remove
                         this field
-                      rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)
-                        && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)'
+                      rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.snapshot)'
                     - fieldPath: .startEmptyIfNoBackup
                       message: 'requires an object store: a volume without backups may only be a new or wrong one.
                         Remove this field'
@@ -2920,7 +2919,7 @@ spec:
                       description: |-
                         Whether to start empty if the object store is readable and has no trace of a backup or of a restore.
 
-                        One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap.
+                        One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap, or while spec.bootstrap.from has a name, time or revision.
                       type: boolean
                       default: false
                     decryption:

@@ -809,6 +809,19 @@ spec:
           spec:
             description: Desired state of the backup.
             properties:
+              acceptClusterID:
+                description: 'The EtcdCluster''s status.clusterID, to accept its data in place of all that the store
+                  has of it. Immutable.
+
+
+                  A rebuild then uses this data without asking, and earlier backups can expire. kubectl etcd accept
+                  sets this field.'
+                maxLength: 16
+                pattern: ^[0-9a-f]{1,16}$
+                type: string
+                x-kubernetes-validations:
+                - message: 'is immutable: create another EtcdBackup instead'
+                  rule: self == oldSelf
               clusterRef:
                 description: EtcdCluster to back up, in the same namespace. Immutable.
                 properties:
@@ -1318,6 +1331,9 @@ spec:
             - fieldPath: .encryption
               message: 'is immutable: create another EtcdBackup instead'
               rule: has(self.encryption) == has(oldSelf.encryption)
+            - fieldPath: .acceptClusterID
+              message: 'is immutable: create another EtcdBackup instead'
+              rule: has(self.acceptClusterID) == has(oldSelf.acceptClusterID)
             - fieldPath: .encryption.identityRef
               message: is required if verify is Restore, because the test restore decrypts the backup. Set it, or
                 use Checksum
@@ -1328,6 +1344,9 @@ spec:
           status:
             description: Observed state of the backup.
             properties:
+              accepted:
+                description: Whether the store has the acceptance that spec.acceptClusterID requests.
+                type: boolean
               clusterID:
                 description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
                 maxLength: 512
@@ -1453,8 +1472,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       histories:
-                        description: The histories that have data and that nothing has superseded. Normally there
-                          is one.
+                        description: The histories that have data and that no restore or acceptance has ended. Normally
+                          there is one.
                         items:
                           description: The last point that can be restored from a history or a backup.
                           properties:
@@ -2451,8 +2470,8 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       histories:
-                        description: The histories that have data and that nothing has superseded. Normally there
-                          is one.
+                        description: The histories that have data and that no restore or acceptance has ended. Normally
+                          there is one.
                         items:
                           description: The last point that can be restored from a history or a backup.
                           properties:
@@ -3467,7 +3486,7 @@ spec:
 
                       One manifest then serves the first installation and every rebuild. A mistyped prefix looks
                       like a first installation, so status.restore and a Warning event report an empty start. It
-                      has no effect after bootstrap.'
+                      has no effect after bootstrap, or while spec.bootstrap.from has a name, time or revision.'
                     type: boolean
                 type: object
                 x-kubernetes-validations:
@@ -3476,10 +3495,9 @@ spec:
                     backup
                   rule: '!has(self.decryption) || has(self.from)'
                 - fieldPath: .startEmptyIfNoBackup
-                  message: requires spec.bootstrap.from with only store or scheduleRef. To name a point, remove
+                  message: requires spec.bootstrap.from with store or scheduleRef, and without snapshot. Remove
                     this field
-                  rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.name)
-                    && !has(self.from.snapshot) && !has(self.from.time) && !has(self.from.revision)'
+                  rule: '!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.snapshot)'
                 - fieldPath: .startEmptyIfNoBackup
                   message: 'requires an object store: a volume without backups may only be a new or wrong one. Remove
                     this field'

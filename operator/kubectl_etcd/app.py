@@ -245,6 +245,31 @@ def backup(
 
 
 @command
+def accept(
+    ctx: Context,
+    name: Name,
+    schedule: Annotated[
+        str | None, Option(metavar="NAME", help="Use the store of this EtcdBackupSchedule. Default: the cluster's.")
+    ] = None,
+    yes: Yes = False,
+    wait: Wait = True,
+    timeout: Timeout = DEFAULT_TIMEOUT,
+    dry_run: DryRun = False,
+    output: Format = None,
+) -> None:
+    """Keep the present data in place of all that a store has of the cluster.
+
+    Run this after a failover, or after you deleted most keys on purpose. A rebuild then uses this data without asking,
+    and earlier backups can expire. Never run it in a drill that uses the prefix of production.
+
+    The command takes a backup that contains the acceptance, and succeeds only when the store has it.
+    """
+    from kubectl_etcd.commands.backups import accept_data
+
+    accept_data(ctx.obj, name, ChangeOptions(wait, _seconds(timeout), dry_run, output, yes), schedule=schedule)
+
+
+@command
 def backups(
     ctx: Context,
     name: OptionalName = None,
@@ -335,6 +360,9 @@ def restore(
 
     By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
     file to a new PersistentVolumeClaim, which also receives the safety snapshot.
+
+    If a new cluster is blocked by its spec.bootstrap, the command sets that field instead, and resets it when the
+    cluster is Ready. The default is then the store in that field.
 
     The restore expires unless the members switch to the backup within --expires-after.
 

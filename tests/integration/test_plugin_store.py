@@ -24,7 +24,7 @@ from integration.kubectl import Kubectl
 from integration.test_plugin import assert_one_line_error, kubectl, plugin, set_status
 from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
-from support.plugin import condition, lost_quorum_status
+from support.plugin import lost_quorum_status
 from support.stored_backups import save_backup
 
 __all__ = ["kubectl", "plugin"]
@@ -157,20 +157,6 @@ def test_later_backup_in_another_store_is_not_ignored(plugin: Plugin) -> None:
     assert (refusal.returncode, "--from later`" in refusal.stderr) == (1, True)
     source, text = restore(plugin, "--schedule=s", "--latest")
     assert (source, "Warning: Another store has later data" in text) == (SCHEDULE, True)
-
-
-@pytest.mark.usefixtures("recording")
-def test_cluster_that_waits_for_its_data_gets_commands_that_set_its_source(plugin: Plugin, kubectl: Kubectl) -> None:
-    def run(command: str) -> Manifest:
-        kubectl.ok(*shlex.split(command)[1:])
-        return dict(json.loads(kubectl.ok("get", "etcdcluster/a", "-ojson"))["spec"]["bootstrap"]["from"])
-
-    set_status(kubectl, "etcdcluster/a", {"phase": "Blocked", "conditions": [condition("Available", "UnexpectedData")]})
-    steps = json.loads(plugin.run("status", "a", "-ojson"))["nextSteps"]
-    assert run(steps[-1]["command"]) == SCHEDULE
-    refusal = plugin.try_run("restore", "a", "--from=monday", "--yes")
-    assert run(refusal.stderr.split("`")[1]) == SCHEDULE | {"name": "monday"}
-    assert kubectl.ok("get", "etcdrestores", "-oname") == ""
 
 
 def test_stored_backups_are_listed_and_verified(plugin: Plugin, kubectl: Kubectl, store: Path, tmp_path: Path) -> None:

@@ -35,6 +35,11 @@ class EtcdBackupSpec(ApiModel):
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule("has(self.encryption) == has(oldSelf.encryption)", _IMMUTABLE.message, field_path=".encryption"),
+        Rule(
+            "has(self.acceptClusterID) == has(oldSelf.acceptClusterID)",
+            _IMMUTABLE.message,
+            field_path=".acceptClusterID",
+        ),
         *TEST_RESTORE_RULES,
     )
 
@@ -56,6 +61,14 @@ class EtcdBackupSpec(ApiModel):
 
     If this object was recreated from an export, the original may still use the stored backup. Delete then applies only
     if you set the annotation externaletcd.io/owns-stored-backup to the UID of this object.
+    """
+    accept_cluster_id: Annotated[
+        Annotated[str, Field(pattern="^[0-9a-f]{1,16}$", max_length=16), _IMMUTABLE] | None,
+        Field(alias="acceptClusterID"),
+    ] = None
+    """The EtcdCluster's status.clusterID, to accept its data in place of all that the store has of it. Immutable.
+
+    A rebuild then uses this data without asking, and earlier backups can expire. kubectl etcd accept sets this field.
     """
     helpers: HelperSpec = Field(default_factory=HelperSpec)
     """Customizations for the pods that save and delete the backup.
@@ -108,6 +121,8 @@ class EtcdBackupStatus(ResourceStatus):
     """Verification that the backup passed. See spec.verify."""
     encrypted: bool | None = None
     """Whether the stored backup is encrypted for the recipients in spec.encryption."""
+    accepted: bool | None = None
+    """Whether the store has the acceptance that spec.acceptClusterID requests."""
     warning: Literal["Corrupt", "WithoutQuorum", "RestoreNotTested"] | None = None
     """Reason why a complete backup may be unreliable. Corrupt: etcd reported that the data differs between members.
     WithoutQuorum: the cluster had no quorum, so the latest writes may be missing. RestoreNotTested: spec.verify is

@@ -40,7 +40,7 @@ class CatalogSummary(ApiModel):
     time: Time
     """Time when the operator received the summary."""
     histories: _Points | None = None
-    """The histories that have data and that nothing has superseded. Normally there is one."""
+    """The histories that have data and that no restore or acceptance has ended. Normally there is one."""
     omitted_histories: int | None = None
     """Number of further histories that are not listed."""
     held_backups: _Points | None = None

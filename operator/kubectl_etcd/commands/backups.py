@@ -1,4 +1,4 @@
-"""`kubectl etcd backup` and `backups`."""
+"""`kubectl etcd backup`, `accept` and `backups`."""
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -16,7 +16,7 @@ from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import read_store
-from kubectl_etcd.model import progress
+from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
 from kubectl_etcd.model.backups import backup_table, choose_encryption, default_template, generated_name, taken_at
 from kubectl_etcd.model.members import is_hibernated
@@ -98,6 +98,23 @@ def create_backup(
     if encryption := choose_encryption(inherited, recipients, identity_secret, verify):
         spec["encryption"] = encryption
     manifest = request_manifest("EtcdBackup", backup_name, name, spec)
+    result = changes.create(kubectl, manifest, dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdBackup, result, options, verb="created", check=progress.backup_progress)
+
+
+def accept_data(kubectl: Kubectl, name: str, options: ChangeOptions, *, schedule: str | None) -> None:
+    cluster = changes.get_active_cluster(kubectl, name)
+    if not cluster.status.is_available:
+        raise CommandError(f"EtcdCluster {name} is not available, so its data cannot be accepted. Repair it first.")
+    template = _find_template(kubectl, name, schedule)
+    changes.confirm(kubectl, cluster, consequences.of_acceptance(cluster, template), options)
+    spec = {
+        "acceptClusterID": cluster.status.cluster_id,
+        "store": as_json(template.spec.store),
+        "encryption": choose_encryption(template.spec.encryption, (), None, "Checksum"),
+        "helpers": as_json(template.spec.helpers),
+    }
+    manifest = request_manifest("EtcdBackup", None, name, spec)
     result = changes.create(kubectl, manifest, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdBackup, result, options, verb="created", check=progress.backup_progress)
 

@@ -86,6 +86,16 @@ def patch(kubectl: Kubectl, target: Resource, change: Manifest, *, dry_run: bool
     return result
 
 
+def replace_spec_field(kubectl: Kubectl, target: Resource, field: str, value: Manifest, *, dry_run: bool) -> Manifest:
+    """Replace a whole field, which a merge patch would combine with its old value. It fails for a recreated object."""
+    operations = [
+        {"op": "test", "path": "/metadata/uid", "value": target.metadata.uid},
+        {"op": "add", "path": f"/spec/{field}", "value": value},
+    ]
+    name = f"{objects.resource_name(type(target))}/{target.metadata.name}"
+    return kubectl.manifest("patch", name, "--type=json", f"--patch={json.dumps(operations)}", *_write_flags(dry_run))
+
+
 def _dropped_fields(change: Manifest, result: Manifest) -> Iterator[str]:
     """Yield the path of each field that the merge patch `change` sets and that `result` lacks."""
     for key, value in change.items():

@@ -1,20 +1,23 @@
 """`kubectl etcd restore`. `upload` implements --from-file, and `key_restore` --prefix."""
 
+from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.core.kube.conditions import as_json
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import request_manifest
-from kubectl_etcd.commands.sources import choose_source
+from kubectl_etcd.commands.sources import Choice, choose_source
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
 from kubectl_etcd.model.backups import expiry_fields
-from kubectl_etcd.model.sources import bootstrap_patch, waits_for_other_data
+from kubectl_etcd.model.sources import waits_for_other_data
 
 
 def restore_data(
@@ -29,20 +32,36 @@ def restore_data(
 ) -> None:
     cluster = get_restorable_cluster(kubectl, name)
     check_no_unfinished_restore(kubectl, name)
+    if waits_for_other_data(cluster) and (decryption := cluster.spec.bootstrap.decryption):
+        data = replace(data, identity_secret=data.identity_secret or decryption.identity_ref.name)
     choice = choose_source(kubectl, cluster, data, preview=True)
     effects = [*consequences.of_data(cluster, choice.source, choice.data, datetime.now(UTC)), *choice.notes]
     if waits_for_other_data(cluster):
-        changes.describe(kubectl, cluster, effects)
-        command = f"kubectl {bootstrap_patch(name, choice.spec)} {kubectl.scope(cluster.metadata.namespace)}"
-        raise CommandError(
-            f"EtcdCluster {name} has not started, so an EtcdRestore cannot run. To start it with this data, set "
-            f"spec.bootstrap in its manifest, or run `{command}`."
-        )
+        _start_with(kubectl, cluster, choice, effects, options)
+        return
     effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, effects, options)
     spec = {**choice.spec, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
     result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+
+
+def _start_with(
+    kubectl: Kubectl, cluster: EtcdCluster, choice: Choice, effects: list[str], options: ChangeOptions
+) -> None:
+    """Start a cluster that waits for its data. Then reset spec.bootstrap, so that it matches the manifest again."""
+    before, source = cluster.spec.bootstrap, choice.source
+    can_reset = before.from_ is None or before.from_.is_latest  # The CRD lets a running cluster name no other point.
+    change = " until the cluster is Ready" if can_reset else ". Make the same change in your manifest"
+    changes.confirm(kubectl, cluster, [*effects, f"This sets spec.bootstrap.from{change}."], options)
+    requested = as_json(before) | choice.spec
+    if not before.from_ or (before.from_.schedule_ref, before.from_.store) != (source.schedule_ref, source.store):
+        requested["startEmptyIfNoBackup"] = False  # It was given for another place.
+    result = changes.replace_spec_field(kubectl, cluster, "bootstrap", requested, dry_run=options.dry_run)
+    check = partial(progress.bootstrap_progress, source)
+    started = changes.finish(kubectl, EtcdCluster, result, options, verb="patched", check=check)
+    if started and can_reset:
+        changes.replace_spec_field(kubectl, cluster, "bootstrap", as_json(before), dry_run=False)
 
 
 def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:

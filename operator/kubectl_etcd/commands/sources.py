@@ -21,6 +21,7 @@ from kubectl_etcd.model.arguments import DataOptions
 from kubectl_etcd.model.backups import choose_decryption
 from kubectl_etcd.model.sources import (
     Place,
+    bootstrap_place,
     choose_point_decryption,
     default_place,
     describe_later_data,
@@ -63,8 +64,9 @@ def choose_source(
         CommandError: The flags select no data, or the restore would discard data that another store has.
     """
     name, target = cluster.metadata.name, Target(time=flags.time, revision=flags.revision)
-    place = read_place(kubectl, flags.schedule, flags.store)
-    inventory, is_default_place = read_inventory(kubectl), place is None
+    inventory = read_inventory(kubectl)
+    place = read_place(kubectl, flags.schedule, flags.store) or bootstrap_place(inventory, cluster, flags.backup)
+    is_default_place = place is None
     if is_default_place and target == Target() and flags.backup and inventory.find_backup(flags.backup):
         backup = get_completed_backup(kubectl, flags.backup)
         source = Source(backup_ref=LocalObjectReference(name=flags.backup))

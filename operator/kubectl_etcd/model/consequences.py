@@ -10,9 +10,11 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.source import Source
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.catalog.selection import Point
 from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.kube.names import OLD_DATA
@@ -44,6 +46,18 @@ def of_data(cluster: EtcdCluster, source: Source, data: EtcdBackup | Point | Non
     if source.is_latest and data and cluster.status.phase != "QuorumLost":
         lines.append("If the store receives later writes before the restore starts, they are restored too.")
     return lines
+
+
+def of_acceptance(cluster: EtcdCluster, template: EtcdBackupSchedule | EtcdBackup) -> list[str]:
+    """`template` has the store that receives the acceptance."""
+    held = template.status.held_backups if isinstance(template, EtcdBackupSchedule) else None
+    return [
+        f"The present data (cluster ID {cluster.status.cluster_id}) takes the place of all that "
+        f"{store_url(template.spec.store)} has of this cluster.",
+        *(f"This gives up {item.name} (cluster ID {item.cluster_id}, keys: {item.keys})." for item in held or ()),
+        "A rebuild uses the present data without asking, and earlier backups can expire. This cannot be undone.",
+        "If this cluster is a drill, do not continue.",
+    ]
 
 
 def of_replacing_data(*, safety_snapshot: bool) -> list[str]:

@@ -17,7 +17,7 @@ from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT
 from etcd_operator.core.kube.views import Pod, Workload
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.members import CONTAINER, advised_recovery, is_hibernated
-from kubectl_etcd.model.sources import bootstrap_patch, prefer_recording
+from kubectl_etcd.model.sources import prefer_recording
 
 _NORMAL_REASONS = (Reason.QUORUM_HEALTHY, Reason.RECONCILED, Reason.ALL_HEALTHY, Reason.TEMPLATES_CURRENT)
 _PHASES_IN_PROGRESS = ("Creating", "Scaling", "Updating", "Restoring", "Recovering", "Hibernating", "Resuming")
@@ -176,12 +176,9 @@ def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:
         yield "Set spec.bootstrap.from to that backup", f"edit etcdcluster {name}"
         return
     for schedule in schedules:
-        own_name, encryption = schedule.metadata.name, schedule.spec.encryption
-        bootstrap: Manifest = {"from": {"scheduleRef": {"name": own_name}}}
-        if encryption and encryption.identity_ref:
-            bootstrap["decryption"] = {"identityRef": {"name": encryption.identity_ref.name}}
+        own_name = schedule.metadata.name
         yield f"See what schedule {own_name} has stored", f"etcd backups {name} --schedule {own_name}"
-        yield "Start the cluster with the latest of that data", bootstrap_patch(name, bootstrap)
+        yield "Start the cluster with the latest of that data", f"etcd restore {name} --schedule {own_name} --latest"
 
 
 def _client_rotation_command(cluster: EtcdCluster) -> str:

@@ -12,6 +12,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.source import Source
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import DEFRAGMENT, TEMPLATE_HASH
@@ -165,7 +166,15 @@ def backup_progress(backup: EtcdBackup) -> Progress:
     ready = find_condition(backup.status.conditions, "Ready")
     if is_completed and ready and ready.status != "True":
         raise OperationError(f"EtcdBackup {backup.metadata.name} is not Ready. {backup.status.message}")
+    if is_completed and backup.spec.accept_cluster_id and not backup.status.accepted:
+        raise OperationError(f"EtcdBackup {backup.metadata.name} has no acceptance. {backup.status.message}")
     return Progress(_describe(backup), done=is_completed)
+
+
+def bootstrap_progress(source: Source, cluster: EtcdCluster) -> Progress:
+    if cluster.status.bootstrap is None and cluster.spec.bootstrap.from_ != source:
+        raise OperationError("Another client has reset spec.bootstrap. Check whether a GitOps tool manages the field.")
+    return until_ready(cluster)
 
 
 def restore_progress(restore: EtcdRestore) -> Progress:

@@ -4,7 +4,6 @@ Only `core.catalog.selection` chooses a point. The source is submitted as the us
 revision would count as the user's choice between histories.
 """
 
-import json
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -112,13 +111,19 @@ def waits_for_other_data(cluster: EtcdCluster) -> bool:
     return cluster.status.bootstrap is None and any(item.reason in obstacles for item in cluster.status.conditions)
 
 
-def bootstrap_patch(cluster: str, bootstrap: Manifest) -> str:
-    """Return the arguments of kubectl that replace spec.bootstrap. A merge patch would keep an earlier source."""
-    patch = json.dumps([{"op": "add", "path": "/spec/bootstrap", "value": bootstrap}], separators=(",", ":"))
-    return f"patch etcdcluster {cluster} --type json -p {shlex.quote(patch)}"
-
-
 # --- The place
+
+
+def bootstrap_place(inventory: Inventory, cluster: EtcdCluster, backup_name: str | None) -> Place | None:
+    """Return the place in spec.bootstrap.from of a cluster that waits for it, unless the backup is somewhere else."""
+    source = cluster.spec.bootstrap.from_
+    if source is None or not waits_for_other_data(cluster):
+        return None
+    name = source.schedule_ref.name if source.schedule_ref else None
+    places = (Place.of_schedule(schedule) for schedule in inventory.schedules if schedule.metadata.name == name)
+    place = Place(store=source.store) if source.store else next(places, None)
+    backup = inventory.find_backup(backup_name)
+    return None if place and backup and not place.has(backup) else place
 
 
 def default_place(inventory: Inventory, cluster: str, backup_name: str | None) -> Place:

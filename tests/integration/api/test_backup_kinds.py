@@ -153,16 +153,15 @@ def test_every_kind_accepts_each_place_and_point(kubectl: Kubectl, place: Manife
     [
         ({"store": STORE}, ""),
         ({"scheduleRef": NAMED}, ""),
-        (None, "with only store or scheduleRef"),
-        ({"backupRef": NAMED}, "with only store or scheduleRef"),
-        ({"store": STORE, **NAMED}, "with only store or scheduleRef"),
-        ({"scheduleRef": NAMED, "time": TIME}, "with only store or scheduleRef"),
+        ({"store": STORE, **NAMED, "revision": 7}, ""),
+        ({"scheduleRef": NAMED, "time": TIME}, ""),
+        (None, "with store or scheduleRef"),
+        ({"backupRef": NAMED}, "with store or scheduleRef"),
+        ({"store": STORE, "snapshot": {"path": "file.db"}}, "without snapshot"),
         ({"store": {"volume": {"claimName": "a"}}}, "requires an object store"),
     ],
 )
-def test_empty_start_needs_the_latest_of_an_object_store(
-    kubectl: Kubectl, source: Manifest | None, message: str
-) -> None:
+def test_empty_start_needs_an_object_store(kubectl: Kubectl, source: Manifest | None, message: str) -> None:
     manifest = _object("EtcdCluster", "a", {"bootstrap": {"from": source, "startEmptyIfNoBackup": True}})
     result = kubectl("create", "--dry-run=server", "-f", "-", stdin=manifest)
     assert (result.returncode != 0, message in result.stderr) == (bool(message), True)
@@ -292,6 +291,15 @@ def test_invalid_decryption_is_rejected(kubectl: Kubectl) -> None:
     assert IDENTITY not in result.stderr
     cluster = _object("EtcdCluster", "a", {"bootstrap": {"decryption": {"identityRef": {"name": "key"}}}})
     assert_rejected(kubectl.apply(cluster), "spec.bootstrap.decryption", "the cluster would start empty")
+
+
+def test_acceptance_cannot_be_added_to_a_backup_or_changed(kubectl: Kubectl) -> None:
+    kubectl.ok("apply", "-f", "-", stdin=backup("plain"))
+    kubectl.ok("apply", "-f", "-", stdin=backup("accepted", acceptClusterID="e1"))
+    changed = backup("accepted", acceptClusterID="e2")
+    for manifest in (backup("plain", acceptClusterID="e1"), backup("accepted"), changed):
+        assert_rejected(kubectl.apply(manifest), "spec.acceptClusterID", "is immutable")
+    kubectl.ok("delete", "etcdbackup", "plain", "accepted", "--wait=false")
 
 
 def test_encryption_of_a_backup_is_immutable(kubectl: Kubectl) -> None:

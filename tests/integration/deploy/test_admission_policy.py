@@ -22,8 +22,8 @@ from etcd_operator.core.kube.names import (
     GIVE_UP_PREVIOUS_DATA,
     INHERITED_SETTINGS,
     KEEP_CURRENT_DATA,
+    OWNS_STORED_BACKUP,
     RESTORE,
-    SUPERSEDE_EARLIER_BACKUPS,
     Manifest,
 )
 from integration.api_server import ApiServer
@@ -481,7 +481,7 @@ async def test_annotation_of_a_migration_cannot_be_removed(
         ("EtcdCluster", {"metadata": {"annotations": {GIVE_UP_PREVIOUS_DATA: "1"}}}),
         ("EtcdCluster", {"metadata": {"annotations": {FORCE_CA_ROTATION: "1"}}}),
         ("EtcdBackup", {"spec": {"deletionPolicy": "Delete"}}),
-        ("EtcdBackup", {"metadata": {"annotations": {SUPERSEDE_EARLIER_BACKUPS: "1"}}}),
+        ("EtcdBackup", {"metadata": {"annotations": {OWNS_STORED_BACKUP: "1"}}}),
         ("EtcdBackup", {"metadata": {"labels": {SCHEDULE_LABEL: "short-retention"}}}),
         ("EtcdBackupSchedule", {"spec": {"retention": {"keepLast": 1}}}),
         ("EtcdRestore", {"spec": {"rollback": True}}),

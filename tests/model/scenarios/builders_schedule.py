@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.core.backup.metadata import BackupManifest
-from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS, Manifest
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
 from model.simulator.product.simulation import Simulation
 
@@ -70,12 +70,10 @@ def printed_source(world: Simulation) -> Manifest:
 
 
 def accept_as_printed(world: Simulation) -> None:
-    match = re.search(rf"kubectl annotate -n ns etcdbackup (\S+) {SUPERSEDE_EARLIER_BACKUPS}=(\w+)", message(world))
-    assert match, message(world)
-    assert match[1] == last_backup(world).name
-    assert match[2] == world.status("EtcdBackup", match[1])["snapshotSHA256"]
-    world.user.accept_last_backup("a")
+    assert "`kubectl etcd accept -n ns a --schedule a-auto`" in message(world)
+    name = world.user.accept("a")
     world.settle()
+    assert world.status("EtcdBackup", name)["accepted"]
 
 
 def restore(world: Simulation, source: Manifest, name: str = "a-back") -> str:

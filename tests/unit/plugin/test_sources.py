@@ -15,7 +15,6 @@ from etcd_operator.core.catalog.selection import Point
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
 from etcd_operator.core.continuous.windows import Target
-from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS
 from kubectl_etcd.errors import CommandError, break_after_commands
 from kubectl_etcd.model import consequences
 from kubectl_etcd.model.sources import (
@@ -138,9 +137,7 @@ def test_refusal_has_a_line_for_each_history_until_one_is_accepted() -> None:
     _, old, new = break_after_commands(str(raised.value)).splitlines()
     assert old.endswith(f"`{COMMAND} --schedule s --from s-20291231-1200 --at 140`.")
     assert new.endswith(f"`{COMMAND} --schedule s --from new --at 100`.")
-    annotated = backup("new", age=0, clusterID="e2", snapshotSHA256="ab")
-    metadata = annotated.metadata.model_copy(update={"annotations": {SUPERSEDE_EARLIER_BACKUPS: "ab"}})
-    point = preview(found, objects=inventory(annotated.model_copy(update={"metadata": metadata})))
+    point = preview(found, objects=inventory(backup("new", age=0, clusterID="e2", accepted=True)))
     assert isinstance(point, Point)
     assert point.base.name == "new"
 

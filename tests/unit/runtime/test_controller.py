@@ -122,7 +122,7 @@ async def test_unparsable_object_is_reported_in_an_event() -> None:
         ("annotations", "externaletcd.io/paused", "true", "use the fields of the spec"),
         ("annotations", "externaletcd.io/allow-bootstrap", "true", "Set it on the PersistentVolumeClaim."),
         ("annotations", "externaletcd.io/allow-unchecked-replacement", "yes", 'must be "true" or "false"'),
-        ("annotations", "externaletcd.io/supersede-earlier-backups", "ab", "Set it on the EtcdBackup."),
+        ("annotations", "externaletcd.io/owns-stored-backup", "ab", "Set it on the EtcdBackup."),
         ("annotations", "kubectl.kubernetes.io/restartedAt", "now", "set externaletcd.io/restart to a new value"),
         ("labels", "externaletcd.io/restart", "1", "Set it as an annotation"),
     ],

@@ -10,7 +10,6 @@ from etcd_operator.agent.store.errors import ChecksumRejectedError, ObjectLocked
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.survey import Survey
 from etcd_operator.core.catalog.summary import summarize
-from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
 
 _CONTENT = b"An EtcdBackupSchedule wrote this file to test its store. You can delete it.\n"
@@ -41,7 +40,7 @@ async def _content() -> AsyncIterator[bytes]:
 async def summarize_store(store: BackupStore, schedule: str, cluster: str) -> dict[str, Any]:
     """Return the result for a schedule of the EtcdCluster "NAMESPACE/NAME". Raises `StoreError`."""
     catalog = await Survey(schedule, cluster).read(store, await store.list())
-    return {"catalog": summarize(catalog, schedule, KnownCluster(key=cluster))} if catalog else {}
+    return {"catalog": summarize(catalog, schedule, cluster)} if catalog else {}
 
 
 async def main(*, needs_deletion: bool, schedule: str, cluster: str) -> dict[str, Any]:

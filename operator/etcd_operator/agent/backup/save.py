@@ -10,7 +10,7 @@ import contextlib
 import json
 import os
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, Self
@@ -28,10 +28,9 @@ from etcd_operator.agent.store.survey import Survey
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import encode_missing, present_backups
-from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids, timeline_id_of
+from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.catalog.summary import summarize
-from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode, data_name, encoded_bytes
@@ -66,6 +65,8 @@ class Task:
     history: Sequence[str] = ()
     #: The backup has the data that a restore is about to replace.
     safety_snapshot: bool = False
+    #: Store an `Acceptance` of the data, unless it is corrupt or no quorum has confirmed it.
+    accept: bool = False
     #: Find the stored backup with the ID `backup_uid`, and never take a snapshot.
     lookup_only: bool = False
     #: Fail instead of adopting a backup that an earlier EtcdBackup of the same name stored.
@@ -171,15 +172,14 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
 async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dict[str, Any]:
     """Add "missing" and "catalog" to the result, as far as the store can be listed. This never fails the backup."""
     result = {name: value for name, value in result.items() if name != "members"}  # The status does not need them.
-    timeline_id = timeline_id_of(task.cluster_id, task.history)
-    cluster = KnownCluster(key=f"{task.namespace}/{task.cluster}", cluster_id=timeline_id, history=tuple(task.history))
+    cluster = f"{task.namespace}/{task.cluster}"
     try:
         async with asyncio.timeout(SURVEY_TIMEOUT_SECONDS):
             files = await store.list()
             if manifest_name(task.name) not in files:
                 raise StoreError("The listing lacks this backup, so it is not up to date.")
             result["missing"] = encode_missing(task.expected, present_backups(files))
-            if task.schedule and (catalog := await Survey(task.schedule, cluster.key).read(store, files)):
+            if task.schedule and (catalog := await Survey(task.schedule, cluster).read(store, files)):
                 room = MAX_RESULT_BYTES - encoded_bytes(result)
                 result["catalog"] = summarize(catalog, task.schedule, cluster, max_bytes=room)
     except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
@@ -238,6 +238,8 @@ async def store_snapshot(
         stored_bytes=upload.packer.size,
         stored_sha256=upload.packer.stored_sha256,
     )
+    if task.accept and manifest.confirmed and not manifest.corrupt:
+        manifest = replace(manifest, history=(*manifest.history, manifest.acceptance.entry))
     if task.verify != "None":
         await _verify_stored(store, manifest, progress)
     return await _publish(task, store, manifest)

@@ -33,7 +33,6 @@ from etcd_operator.clients.etcd.history import MAX_BACKLOG_REVISIONS, Change, Hi
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
 from etcd_operator.core.backup.restore_history import timeline_id_of
 from etcd_operator.core.catalog.summary import summarize
-from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, timeline_of
@@ -99,8 +98,8 @@ class Recorder:
         self._latest_ms = 0
         self._started_ms = self._now_ms()
         self._recording: Recording | None = None
-        self._cluster = KnownCluster(key=f"{task.namespace}/{task.cluster}", history=task.history)
-        self._survey = Survey(task.schedule, self._cluster.key)
+        self._cluster_key = f"{task.namespace}/{task.cluster}"
+        self._survey = Survey(task.schedule, self._cluster_key)
         self._listing: Listing | None = None
         self._listed_ms = 0
         #: What was stored since the current listing began.
@@ -390,7 +389,7 @@ class Recorder:
         try:
             files = await self._store.list()
             catalog = await self._survey.read(self._store, files, self._recording)
-            summary = summarize(catalog, schedule, self._cluster) if catalog else None
+            summary = summarize(catalog, schedule, self._cluster_key) if catalog else None
         except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
             print(f"Cannot list the backups: {error!r}", flush=True)
             return

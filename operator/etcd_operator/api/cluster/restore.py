@@ -16,7 +16,7 @@ from etcd_operator.api.base import ApiModel, Rule, Time
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.limits import LongText, ShortText
 from etcd_operator.api.restore import RestoreSource
-from etcd_operator.api.source import Source, is_latest_source
+from etcd_operator.api.source import Source
 from etcd_operator.api.store import BackupLocation
 
 #: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
@@ -124,8 +124,8 @@ class BootstrapSpec(ApiModel):
             field_path=".decryption",
         ),
         Rule(
-            f"!self.startEmptyIfNoBackup || has(self.from) && {is_latest_source('self.from')}",
-            "requires spec.bootstrap.from with only store or scheduleRef. To name a point, remove this field",
+            "!self.startEmptyIfNoBackup || has(self.from) && !has(self.from.backupRef) && !has(self.from.snapshot)",
+            "requires spec.bootstrap.from with store or scheduleRef, and without snapshot. Remove this field",
             field_path=".startEmptyIfNoBackup",
         ),
         Rule(
@@ -145,7 +145,8 @@ class BootstrapSpec(ApiModel):
     """Whether to start empty if the object store is readable and has no trace of a backup or of a restore.
 
     One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first
-    installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap.
+    installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap, or
+    while spec.bootstrap.from has a name, time or revision.
     """
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. After bootstrap, you can remove this field and the Secret."""

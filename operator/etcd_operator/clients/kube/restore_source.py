@@ -13,6 +13,7 @@ from etcd_operator.api.resource import CustomResource
 from etcd_operator.api.restore import EtcdRestore, RestoreSource
 from etcd_operator.api.schedule import EtcdBackupSchedule, EtcdBackupScheduleSpec
 from etcd_operator.api.source import Source
+from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
@@ -21,6 +22,7 @@ from etcd_operator.core.backup.damage import mark_damaged, shows_damage
 from etcd_operator.core.backup.encryption import IdentitySecret, parse_identities
 from etcd_operator.core.backup.restorable import accepted_entries, not_found_problem, restore_source_of
 from etcd_operator.core.backup.restore_history import latest_acceptances
+from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.catalog.consent import check_related
 from etcd_operator.core.catalog.known_cluster import known_cluster_of
@@ -65,12 +67,21 @@ async def resolve_source(
             return not_found_problem("EtcdBackupSchedule", name), None
         schedule = EtcdBackupSchedule.model_validate(raw).spec
         store, origin = schedule.store, schedule.cluster_ref.name
-        command = schedule_restore_command(namespace, cluster.metadata.name, name)
-        query = replace(query, schedule=name, command=command if isinstance(owner, EtcdRestore) else "")
+        query = replace(query, schedule=name)
     assert store is not None, "the CRD requires exactly one place"
-    query = replace(query, cluster=await read_known_cluster(kube, namespace, origin))
+    known = await read_known_cluster(kube, namespace, origin)
+    query = replace(query, cluster=known, command=_restore_command(owner, source, cluster))
     run = await runs.observe(selection_run(owner, store, query, decryption, cluster.spec))
     return selected_source(run, now), run
+
+
+def _restore_command(owner: CustomResource, source: Source, cluster: EtcdCluster) -> str:
+    """Return the `Query.command`. A point in the manifest of a cluster must be corrected there, and so gets none."""
+    namespace, name = cluster.metadata.namespace, cluster.metadata.name
+    is_rebuild = isinstance(owner, EtcdCluster) and source.is_latest
+    if source.schedule_ref and (is_rebuild or isinstance(owner, EtcdRestore)):
+        return schedule_restore_command(namespace, name, source.schedule_ref.name)
+    return f"kubectl etcd restore -n {namespace} {name}" if is_rebuild else ""
 
 
 async def resolve_restore_source(
@@ -84,18 +95,25 @@ async def resolve_restore_source(
 
 
 async def read_known_cluster(reader: Reader, namespace: str, name: str) -> KnownCluster:
-    """Read what the EtcdCluster and the annotations on its EtcdBackups add to the catalog of a store."""
+    """Read what the EtcdCluster and its EtcdBackups add to the catalog of a store."""
     raw = await reader.get(ETCDCLUSTERS, namespace, name)
     status = EtcdCluster.model_validate(raw).status if raw else None
     return known_cluster_of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))
 
 
-async def read_acceptances(reader: Reader, namespace: str, cluster: str) -> tuple[str, ...]:
-    """Return the history entries for the acceptances that the annotations of the cluster's EtcdBackups record."""
+async def read_acceptances(reader: Reader, namespace: str, cluster: str, store: Store | None = None) -> tuple[str, ...]:
+    """Return the history entries for the acceptances that the cluster's EtcdBackups record.
+
+    With `store`, only the backups that are complete in that store count.
+    """
 
     def entries_of(manifest: Manifest) -> tuple[str, ...] | None:
-        is_own = manifest["spec"]["clusterRef"]["name"] == cluster
-        return (accepted_entries(EtcdBackup.model_validate(manifest)) or None) if is_own else None
+        if manifest["spec"]["clusterRef"]["name"] != cluster:
+            return None
+        backup = EtcdBackup.model_validate(manifest)
+        if store and (backup.status.phase != "Completed" or store_identity(backup.spec.store) != store_identity(store)):
+            return None
+        return accepted_entries(backup) or None
 
     return latest_acceptances(chain.from_iterable(await reader.scan(ETCDBACKUPS, namespace, entries_of)))
 

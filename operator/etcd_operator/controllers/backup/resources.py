@@ -96,6 +96,7 @@ def build_save_job(
     access = store_access(backup.spec.store, backup.metadata.name)
     members = cluster.status.endpoints.members if cluster.status.endpoints else ()
     tls = any(url.startswith("https://") for url in members)
+    accepted_id = backup.spec.accept_cluster_id
     task = {
         "name": backup.metadata.name,
         "backup_uid": backup.metadata.uid,
@@ -104,6 +105,7 @@ def build_save_job(
         "namespace": backup.metadata.namespace,
         "history": sorted(history),
         "safety_snapshot": SAFETY_SNAPSHOT_LABEL in backup.metadata.labels,
+        "accept": accepted_id is not None and accepted_id == cluster.status.cluster_id,
         "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
         "certificate": ETCD_CLIENT_PATH if tls else "",
         "verify": backup.spec.verify,

@@ -157,6 +157,13 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     if details["warning"] in _WARNINGS:
         reason, warning = _WARNINGS[details["warning"]]
         sentences.append(warning)
+    if details["accepted"]:
+        sentences.append("The data is accepted in place of all that the store had of this cluster.")
+    elif cluster_id := observed.backup.spec.accept_cluster_id:
+        sentences.append(
+            f"The data was not accepted, because that requires a new snapshot of cluster ID {cluster_id}, with a "
+            "quorum and without a CORRUPT alarm."
+        )
     if observed.is_adopted:
         sentences[0] = f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
         sentences.append("No new snapshot was taken. To take one, use a different name.")
@@ -234,6 +241,7 @@ def _details_from_manifest(result: Mapping[str, Any]) -> dict[str, Any]:
         "size": Quantity.from_bytes(result["snapshot_bytes"]),
         "revision": result["revision"],
         "verified": result["verified"],
+        "accepted": result.get("accepted"),
         "warning": _warning(result),
         "duration": format_age(int((completed_at - started_at).total_seconds())),
         "locked_until": datetime.fromisoformat(result["locked_until"]) if "locked_until" in result else None,

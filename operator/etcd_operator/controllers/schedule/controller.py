@@ -183,12 +183,13 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         return await self._with_acceptances(memory, reader, observed)
 
     async def _with_acceptances(self, memory: ScheduleMemory, reader: Reader, observed: Observation) -> Observation:
-        """During a pause, read and follow all EtcdBackups of the namespace. The user can accept a manual one."""
+        """During a pause, read and follow all EtcdBackups of the namespace. An acceptance is a manual backup."""
         if not find_pause(observed):
             return observed
         namespace, cluster = memory.key.namespace, observed.schedule.spec.cluster_ref.name
         self._set_dependencies(memory, *memory.dependencies, _any_backup(namespace))
-        return replace(observed, accepted=await read_acceptances(reader, namespace, cluster))
+        accepted = await read_acceptances(reader, namespace, cluster, observed.schedule.spec.store)
+        return replace(observed, accepted=accepted)
 
     def _measure_lag(self, memory: ScheduleMemory, observed: Observation) -> None:
         """Export the recorder's lag. It keeps growing while the recorder does not respond, or has no base."""

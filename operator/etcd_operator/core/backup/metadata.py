@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any, Final
 
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.restore_history import timeline_id_of
+from etcd_operator.core.backup.restore_history import Acceptance, timeline_id_of
 from etcd_operator.core.helper.protocol import data_name
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
@@ -102,11 +102,20 @@ class BackupManifest:
         """Whether it is the safety snapshot of an EtcdRestore. After an EtcdKeyRestore, the timeline continues."""
         return self.safety_snapshot and not self.name[:-KEY_SNAPSHOT_ID_CHARS].endswith(KEY_SNAPSHOT_INFIX)
 
+    @property
+    def acceptance(self) -> Acceptance:
+        """The acceptance of this backup's data. It is in `history` only if the user has requested it."""
+        return Acceptance(cluster_id=self.timeline_id, time=parse_timestamp(self.started_at))
+
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. Those that may not fit are omitted."""
         omitted = ("recipients", "history")
         result = {name: value for name, value in asdict(self).items() if name not in omitted}
-        return result if self.timeline_id == self.cluster_id else {**result, "timeline_id": self.timeline_id}
+        if self.timeline_id != self.cluster_id:
+            result["timeline_id"] = self.timeline_id
+        if self.acceptance.entry in self.history:
+            result["accepted"] = True
+        return result
 
     def to_json(self) -> str:
         """Serialize the manifest with a digest of its fields."""

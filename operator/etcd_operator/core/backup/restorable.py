@@ -19,7 +19,7 @@ from etcd_operator.core.backup.succession import Contents
 from etcd_operator.core.etcd.durations import time_for_data
 from etcd_operator.core.etcd.options import minor, minor_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions, find_condition
-from etcd_operator.core.kube.names import RESTORE_HISTORY, SUPERSEDE_EARLIER_BACKUPS
+from etcd_operator.core.kube.names import RESTORE_HISTORY
 from etcd_operator.core.problem import Problem, sentences
 
 #: The oldest etcd whose snapshots are tested.
@@ -39,17 +39,9 @@ STALLED_BACKUP_REASONS = (
 
 
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
-    """Return the user's decision that this backup supersedes all earlier data, if the backup is annotated with one."""
+    """Return the acceptance that the backup has made and stored, if any."""
     cluster_id, time = backup.timeline_id, backup.status.started_at
-    if cluster_id and time and _is_accepted(backup):
-        return Acceptance(cluster_id=cluster_id, time=time)
-    return None
-
-
-def _is_accepted(backup: EtcdBackup) -> bool:
-    """The consent names the snapshot, so a copy of it in a manifest does not cover a backup after a later loss."""
-    sha256 = backup.status.snapshot_sha256
-    return bool(sha256) and backup.metadata.annotations.get(SUPERSEDE_EARLIER_BACKUPS) == sha256
+    return Acceptance(cluster_id=cluster_id, time=time) if cluster_id and time and backup.status.accepted else None
 
 
 def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
@@ -69,7 +61,6 @@ def contents_of(backup: EtcdBackup) -> Contents:
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,
         started_at=backup.status.started_at,
         completed_at=backup.status.completed_at,
-        is_accepted=_is_accepted(backup),
         is_corrupt=backup.status.warning == "Corrupt",
         is_confirmed=backup.status.warning != "WithoutQuorum",
         history=split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")),

@@ -3,7 +3,7 @@
 It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or from
 volumes that were rolled back. Nor can it if most keys without a lease were deleted or replaced in between. A backup
 without key ages cannot rule that out. The earlier backups are then *held*: retention pauses, and no restore picks a
-backup by default. The user ends this by accepting a later backup, which the comparison then starts from.
+backup by default. The user ends this with an `Acceptance`, from which the comparison then starts.
 """
 
 from collections.abc import Iterable, Sequence
@@ -42,8 +42,6 @@ class Contents:
     key_ages: KeyAges | None = None
     started_at: datetime | None = None
     completed_at: datetime | None = None
-    #: The user confirmed that this backup supersedes the earlier ones.
-    is_accepted: bool = False
     #: etcd reported that the members' data was inconsistent.
     is_corrupt: bool = False
     #: A quorum confirmed that no acknowledged write is missing.
@@ -146,18 +144,17 @@ def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
     return series
 
 
-def compare_backups(backups: Sequence[Contents], *, are_related: bool = False) -> Succession:
+def compare_backups(series: Sequence[Contents], *, are_related: bool = False) -> Succession:
     """Compare backups, which are sorted oldest first, with the last one.
 
     Args:
         are_related: The caller knows that the last backup descends from all others.
     """
-    if not backups:
+    if not series:
         return Succession()
-    start = max((index for index, backup in enumerate(backups) if backup.is_accepted), default=0)
-    series, latest = backups[start:], backups[-1]
+    latest = series[-1]
     related_ids = frozenset(backup.cluster_id for backup in series) if are_related else _related_cluster_ids(series)
-    references = {series[0].name} if series[0].is_accepted else set()
+    references = set[str]()
     # Without the largest backup, a collapse in several steps would expire its own evidence.
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):

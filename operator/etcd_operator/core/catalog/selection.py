@@ -575,7 +575,7 @@ def _find_held(
 def _since_acceptance(
     series: list[BackupManifest], ancestry: Sequence[Ancestor], time: datetime
 ) -> list[BackupManifest]:
-    """Omit the backups that the user's acceptance has superseded. One that was chosen by restoring it remains."""
+    """Omit the backups from before the user's acceptance. One that was chosen by restoring it remains."""
     earlier = [base for base in series if parse_timestamp(base.started_at) < time]
     later = series[len(earlier) :]
     # If the volumes were rolled back, the last backup need not be the restored one.

@@ -16,11 +16,13 @@ MAX_HISTORIES: Final = 5
 MAX_HELD: Final = 2
 
 
-def summarize(catalog: Catalog, schedule: str, cluster: KnownCluster, *, max_bytes: int = 3000) -> dict[str, Any]:
+def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: int = 3000) -> dict[str, Any]:
     """Return the heads that have data, and the held backups. If they do not fit, the first heads are only counted.
 
-    The cluster's own head is included, because it becomes another history if the EtcdCluster is created again.
+    This is the view of a rebuild, which knows only the "NAMESPACE/NAME" of the cluster. It includes the cluster's own
+    head, which becomes another history if the EtcdCluster is created again.
     """
+    cluster = KnownCluster(key=cluster_key)
     catalog = catalog.of_schedule(schedule, cluster.key)
     timelines = Timelines.of(catalog, cluster)
     heads = list(filter(timelines.has_data, timelines.heads()))

@@ -1,4 +1,4 @@
-"""Groups a catalog into timelines, and finds those that nothing has superseded.
+"""Groups a catalog into timelines, and finds those that have not ended.
 
 A *timeline* is one sequence of revisions. Each restore, rollback and quorum recovery starts a child of the timeline
 that its data comes from, whose ID is the new etcd cluster ID. A copy of the volumes starts a timeline with a random ID,
@@ -226,7 +226,7 @@ class Timelines:
             return False
         fork = self._forks_by_child[cluster].get(choice.cluster_id)
         # A drill can rehearse the restore of a chosen point, even in the site that production has left.
-        return not (fork and _came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
+        return not (fork and came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
 
     def _may_be_drill_beside(self, fork: Fork, cluster_id: str) -> bool:
         """Whether the fork happened in another site than that etcd cluster's, which may therefore still be running."""
@@ -262,7 +262,7 @@ class Timelines:
             choice.cluster_id
             for cluster, history in self.histories.items()
             for choice in acceptances(history)
-            if not _came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
+            if not came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
         )
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
@@ -299,7 +299,7 @@ def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
     choices = []
     for choice in sorted(acceptances(history), key=lambda choice: choice.time):
         fork = fork_of.get(choice.cluster_id)
-        if fork and _came_with(choice, fork):
+        if fork and came_with(choice, fork):
             choices.append(replace(choice, time=first_times.setdefault((fork.parent, fork.revision), choice.time)))
         else:
             choices.append(choice)
@@ -311,7 +311,7 @@ def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
     return {cluster_id: sites(manifest.history).get(cluster_id, set()) for cluster_id, manifest in newest.items()}
 
 
-def _came_with(choice: Acceptance, fork: Fork | None) -> bool:
+def came_with(choice: Acceptance, fork: Fork | None) -> bool:
     """Whether the choice is that of the restore which caused the fork, as opposed to a later accepted backup."""
     return fork is not None and choice.time <= fork.time
 

@@ -28,7 +28,6 @@ USER_ANNOTATIONS = {
     n.SKIP_ROLLOUT: "EtcdCluster",
     n.ROLLOUT_ORDER: "EtcdCluster",
     n.ACKNOWLEDGE_STRAY_WRITES: "ApiServerBinding",
-    n.SUPERSEDE_EARLIER_BACKUPS: "EtcdBackup",
     n.OWNS_STORED_BACKUP: "EtcdBackup",
     n.ALLOW_BOOTSTRAP: "PersistentVolumeClaim",
 }
@@ -79,8 +78,6 @@ def _advice(kind: str, key: str, value: str) -> str | None:
         return 'Its value must be "true" or "false".'
     if key == n.FORCE_CA_ROTATION and not re.fullmatch("[0-9a-f]{16}", value):
         return "Set it to the value of status.clientCARotation.id."
-    if key == n.SUPERSEDE_EARLIER_BACKUPS and not re.fullmatch("[0-9a-f]{64}", value):
-        return "Set it to the value of status.snapshotSHA256."
     return None
 
 

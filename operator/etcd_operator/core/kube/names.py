@@ -63,8 +63,6 @@ KEEP_CURRENT_DATA = f"{GROUP}/keep-current-data"
 DIVERGED_TIMELINE = f"{GROUP}/diverged-timeline"
 #: On a recreated EtcdCluster: its UID. It may serve other data than its API servers used before.
 GIVE_UP_PREVIOUS_DATA = f"{GROUP}/give-up-previous-data"
-#: On an EtcdBackup: its `status.snapshotSHA256`. That snapshot takes the place of all earlier data in the store.
-SUPERSEDE_EARLIER_BACKUPS = f"{GROUP}/supersede-earlier-backups"
 #: On an ApiServerBinding: the ID in `status.strayWrites`, whose writes to another etcd the user has saved or given up.
 ACKNOWLEDGE_STRAY_WRITES = f"{GROUP}/acknowledge-stray-writes"
 #: On helper pods: the kind of work, and an identifier of the specific task. See `core.helper.pod.Purpose`.

@@ -576,7 +576,7 @@ def test_accepted_backup_allows_the_latest_point_and_keeps_no_segments(world: Si
     world.settle()
     world.user.fill("a", 200)
     world.wait_for_scheduled_backups(1)
-    world.user.accept_last_backup("a")
+    world.user.accept("a")
     world.wait_for_scheduled_backups(1)
     cluster_id = world.status("EtcdCluster", "a")["clusterID"]
     early = {name for name in stored_segments(world) if cluster_id in name}

@@ -298,9 +298,9 @@ def test_accepted_failover_is_the_latest(world: Simulation, is_recorded: bool) -
     site = drill(world)
     site.applications.clear()
     world.run(10, seconds=3)
-    assert site.is_ready(*SCHEDULE), site.describe()
-    site.user.accept_last_backup("a")
+    site.user.accept("a")
     world.wait_for_scheduled_backups(1)
+    assert site.is_ready(*SCHEDULE), site.describe()
     expected = site.keys("a")
     world.close_other_sites()
     assert request(world, "EtcdCluster", FROM_STORE) == []
@@ -360,10 +360,10 @@ def test_choice_over_a_drill_needs_an_accepted_backup_to_survive_the_next_loss(w
         production_id = cluster_id(world)
         request(world, kind, candidate_of(world, recover_from_total_loss(world, kind, FROM_SCHEDULE), production_id))
         write_and_store(world)
-        assert world.is_ready(*SCHEDULE), world.describe()
-    world.wait_for_scheduled_backups(1)
-    world.user.accept_last_backup("a")
-    world.wait_for_scheduled_backups(1)
+        assert "kubectl etcd accept" in world.status(*SCHEDULE)["message"]
+    world.user.accept("a")
+    world.settle()
+    assert world.is_ready(*SCHEDULE), world.describe()
     expected = world.keys("a")
     assert recover_from_total_loss(world, kind, FROM_STORE) == []
     assert world.keys("a") == expected
@@ -427,7 +427,7 @@ def test_accepted_backup_is_a_choice_that_survives_the_next_loss(world: Simulati
     drill(world)
     continue_production(world)
     world.wait_for_scheduled_backups(1)
-    world.user.accept_last_backup("a")
+    world.user.accept("a")
     world.wait_for_scheduled_backups(1)
     expected = world.keys("a")
     assert recover_from_total_loss(world, "EtcdCluster", FROM_STORE) == []

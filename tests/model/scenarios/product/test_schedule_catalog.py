@@ -10,7 +10,7 @@ from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.catalog.selection import Query, select
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.kube.names import PURPOSE_LABEL, SUPERSEDE_EARLIER_BACKUPS, Manifest
+from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.scenarios.builders_schedule import (
     BOTH_KINDS,
@@ -97,29 +97,28 @@ def test_acceptance_outlives_its_backup_and_all_objects(world: Simulation, field
     apply_namespace_again(world)
     world.user.fill("a", 30)
     run_schedule(world)
-    accepted = last_backup(world).name
-    accept_as_printed(world)
+    accepted = world.user.accept("a")
+    world.settle()
     assert not is_paused(world)
     run_schedule(world)
+    world.user.edit("EtcdBackup", accepted, deletionPolicy="Delete")
+    world.run(2)
     world.user.delete("EtcdBackup", accepted)
     run_schedule(world, 3)
+    assert accepted not in world.bucket.backups
     assert not is_paused(world)
     assert any(entry.endswith("/accepted") for entry in last_backup(world).history)
     apply_namespace_again(world, bootstrap={"from": {"store": STORE}})
     assert (key_count(world), is_paused(world)) == (30, False)
 
 
-def test_manual_backup_can_be_accepted_before_the_first_run(world: Simulation) -> None:
+def test_data_can_be_accepted_before_the_first_run(world: Simulation) -> None:
     start(world)
     apply_namespace_again(world)
-    assert "`kubectl etcd backup -n ns a --schedule a-auto`" in message(world)
     world.user.back_up("a-now")
     world.settle()
     assert is_paused(world)
-    world.user.annotate(
-        "EtcdBackup", "a-now", SUPERSEDE_EARLIER_BACKUPS, world.status("EtcdBackup", "a-now")["snapshotSHA256"]
-    )
-    world.settle()
+    accept_as_printed(world)
     assert not is_paused(world)
 
 
@@ -130,8 +129,7 @@ def test_drill_is_reported_again_if_it_writes_after_the_acceptance(world: Simula
     first = store_backup_of_drill(world, last_backup(world))
     if fields:
         wait_for_listing(world)
-        assert "Stop whatever still writes" in message(world)
-        assert "kubectl annotate" not in message(world)
+        assert "still writes that history" in message(world)
     run_schedule(world)
     assert (is_paused(world), printed_source(world)["name"]) == (True, first)
     accept_as_printed(world)

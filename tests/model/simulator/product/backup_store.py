@@ -50,10 +50,11 @@ class ObjectStore:
         self.backups: dict[str, StoredBackup] = {}
         self.history: list[StoredBackup] = []
         #: Called just before a complete backup is deleted.
+        self.on_complete: Callable[[StoredBackup], None] = lambda backup: None
         self.on_delete: Callable[[StoredBackup], None] = lambda backup: None
 
     def share_objects_of(self, other: "ObjectStore") -> None:
-        """Become another client of that bucket, with its own clock, faults and `on_delete`."""
+        """Become another client of that bucket, with its own clock, faults and callbacks."""
         self._objects, self._written_at, self._locks = other._objects, other._written_at, other._locks
         self._snapshots, self.create_revisions = other._snapshots, other.create_revisions
         self.backups, self.history, self._harmed = other.backups, other.history, other._harmed
@@ -177,6 +178,7 @@ class ObjectStore:
         assert self.backups.get(manifest.name, backup).serial == backup.serial, f"{manifest.name} was overwritten"
         self.backups[manifest.name] = backup
         self.history.append(backup)
+        self.on_complete(backup)
         identity_secret = manifest.cluster + IDENTITY_SUFFIX if manifest.recipients else ""
         self._staged.by_name[manifest.name] = replace(content, identity_secret=identity_secret)
 

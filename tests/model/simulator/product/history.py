@@ -310,7 +310,7 @@ class History:
         for tenant in scene.names("ApiServerBinding"):
             world.user.acknowledge_stray_writes(tenant)
         if world.status("EtcdBackupSchedule", f"{scene.cluster}-auto").get("heldBackups"):
-            world.user.accept_last_backup(scene.cluster)
+            world.user.accept(scene.cluster)
         if GIVE_UP_PREVIOUS_DATA in world.describe():
             world.user.accept_other_data(scene.cluster)
         if world.store.version != version:

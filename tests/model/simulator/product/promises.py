@@ -85,6 +85,7 @@ class Promises:
         world.queue.on_reconciled = self._check_status
         world.store.on_delete = self._check_deleted_claim
         world.etcd.on_force = self._check_recovery
+        world.bucket.on_complete = self._note_acceptance
         world.bucket.on_delete = self._check_deleted_backup
 
     def _check_true_state(self) -> None:
@@ -268,6 +269,13 @@ class Promises:
         self._ledger.give_up({key for key in self._ledger.of_cluster[cluster] if f"put {key}" not in log_entries})
 
     # --- Promise 6: the last useful backup survives
+
+    def _note_acceptance(self, stored: StoredBackup) -> None:
+        manifest = stored.manifest
+        request = KubeObject(self._world.store.get("EtcdBackup", manifest.name) or {})
+        if request.spec.get("acceptClusterID") == manifest.cluster_id and manifest.confirmed:
+            self._world.timelines.accepted[manifest.cluster_id] = datetime.fromisoformat(manifest.started_at)
+            self._ledger.released_backups |= set(range(stored.serial))
 
     def _check_deleted_backup(self, deleted: StoredBackup) -> None:
         """Retention needs `keepLast` newer backups of the same data that have not collapsed."""

@@ -9,6 +9,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.base import API_VERSION, ApiModel
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
@@ -19,10 +20,9 @@ from etcd_operator.core.kube.names import (
     CLUSTER_LABEL,
     GIVE_UP_PREVIOUS_DATA,
     REPLACE_VOLUME,
-    SUPERSEDE_EARLIER_BACKUPS,
     Manifest,
 )
-from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.pki.issuing import generate_ca
 from model.simulator.advice import recovery_request
 from model.simulator.applied import DELETE_ALL
@@ -439,13 +439,13 @@ class User:
             self._ledger.give_up(self._ledger.written_to[cluster] - self._ledger.of_cluster[cluster])
             self.annotate("EtcdCluster", cluster, GIVE_UP_PREVIOUS_DATA, live["metadata"]["uid"])
 
-    def accept_last_backup(self, cluster: str) -> None:
-        """Let a schedule's last backup take the place of all earlier ones."""
-        last = self._world.status("EtcdBackupSchedule", f"{cluster}-auto").get("lastBackup")
-        if last and (stored := self._world.bucket.backups.get(last["name"])):
-            self._world.timelines.accepted[stored.manifest.cluster_id] = parse_timestamp(stored.manifest.started_at)
-            self._ledger.released_backups |= set(range(stored.serial))
-            self.annotate("EtcdBackup", last["name"], SUPERSEDE_EARLIER_BACKUPS, stored.manifest.snapshot_sha256)
+    def accept(self, cluster: str, **fields: Any) -> str:
+        """Do what `kubectl etcd accept` does, and return the name of the EtcdBackup."""
+        name, status = f"{cluster}-accept{self._store.version}", self._world.status("EtcdCluster", cluster)
+        is_encrypted = "encryption" in self.specs.get(("EtcdBackupSchedule", f"{cluster}-auto"), {})
+        if EtcdClusterStatus.model_validate(status).is_available:
+            self.back_up(name, encrypted=is_encrypted, acceptClusterID=status["clusterID"], **fields)
+        return name
 
     # --- Migrations
 

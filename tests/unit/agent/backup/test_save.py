@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, patch
@@ -95,6 +96,21 @@ async def test_complete_backup_survives_concurrent_save_with_same_name(
     assert await fetch(store, "daily", tmp_path / "snapshot.db") == result | {"inherited": ""}
     assert (tmp_path / "snapshot.db").read_bytes() == snapshot("e1")
     assert await store.get("daily.uid-two.db.zst") is None
+
+
+@pytest.mark.parametrize(
+    ("flaw", "is_accepted"), [({}, True), ({"confirmed": False}, False), ({"corrupt": True}, False)], ids=str
+)
+async def test_only_reliable_data_is_accepted(sources: Sources, flaw: dict[str, Any], is_accepted: bool) -> None:
+    store, task = (
+        bucket_on(MemoryStore(), ""),
+        Task(name="a", backup_uid="u", cluster="a", cluster_id="e1", accept=True),
+    )
+    sources.may_end["e1"].set()
+    source = replace(await sources.find(EtcdClient(), {}, cluster_id="e1"), **flaw)
+    result = await saving.store_snapshot(task, source, store, Progress(), datetime.now(UTC))
+    is_stored = b"/accepted" in (await store.get("a.json") or b"")
+    assert ("accepted" in result, is_stored) == (is_accepted, is_accepted)
 
 
 async def test_deleting_failed_backup_spares_concurrent_save_with_same_name(tmp_path: Path, sources: Sources) -> None:

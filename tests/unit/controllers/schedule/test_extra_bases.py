@@ -154,7 +154,8 @@ def test_extra_base_stays_without_retention_a_current_report_or_a_later_backup()
 
 def test_extra_base_that_no_window_needs_releases_no_segments() -> None:
     observed = with_backup(recorded(4, retention={"keepLast": 5}), 2, is_extra=True)
-    observed = with_backup(observed, 0, contents=replace(observed.backups[0].contents, is_accepted=True))
+    more_keys = KeyAges.of([1, 1], sampled=False)  # The largest backup is a reference.
+    observed = with_backup(observed, 0, contents=replace(observed.backups[0].contents, key_ages=more_keys))
     (record,) = obsolete(observed)
     patches = [step for step in expire_backup(observed, record, [record]) if isinstance(step, MergePatch)]
     assert [step.name for step in patches] == [record.name]

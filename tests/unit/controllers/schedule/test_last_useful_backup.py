@@ -8,11 +8,12 @@ import pytest
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.restorable import contents_of
+from etcd_operator.core.backup.restorable import accepted_entries, contents_of
 from etcd_operator.core.catalog.selection import Point, Query, select
 from etcd_operator.core.catalog.timelines import KnownCluster
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.kube.names import BACKUP_ID, RESTORE_HISTORY, SUPERSEDE_EARLIER_BACKUPS, Manifest
+from etcd_operator.core.kube.names import BACKUP_ID, RESTORE_HISTORY, Manifest
+from etcd_operator.core.kube.timestamps import timestamp
 from support.catalogs import START, catalog
 from support.catalogs import backup as stored_backup
 from support.schedules import NOW, manifest
@@ -29,6 +30,7 @@ class Scheduled(World):
     def __init__(self, **retention: Any) -> None:
         super().__init__()
         self.runs = 0
+        self.acceptances: tuple[str, ...] = ()
         self.put(manifest(retention=retention or {"keepLast": 1}))
         self.switch_data("e1")
 
@@ -46,21 +48,28 @@ class Scheduled(World):
             self.runs += 1
             for backup in self.retained():
                 if "phase" not in backup.get("status", {}):
-                    backup["metadata"].setdefault("annotations", {})[RESTORE_HISTORY] = ",".join(self.history)
-            snapshot = {"clusterID": self.cluster_id, "revision": self.runs, "snapshotSHA256": f"{self.runs:064x}"}
+                    history = ",".join((*self.history, *self.acceptances))
+                    backup["metadata"].setdefault("annotations", {})[RESTORE_HISTORY] = history
+            snapshot = {"clusterID": self.cluster_id, "revision": self.runs}
             self.finish(**{**snapshot, "keys": keys, **status})
             self.reconcile()
 
     def retained(self) -> list[Manifest]:
         backups = [item for (kind, _, _), item in sorted(self.objects.items()) if kind == "EtcdBackup"]
-        return [backup for backup in backups if not backup["metadata"].get("deletionTimestamp")]
+        own = (backup for backup in backups if backup["metadata"]["name"] != "accepted")
+        return [backup for backup in own if not backup["metadata"].get("deletionTimestamp")]
 
     def retained_keys(self) -> list[int | None]:
         return [backup["status"].get("keys") for backup in self.retained()]
 
-    def accept(self, backup: Manifest, value: str = "") -> None:
-        annotations = {SUPERSEDE_EARLIER_BACKUPS: value or backup["status"]["snapshotSHA256"]}
-        self.change("EtcdBackup", backup["metadata"]["name"], {"metadata": {"annotations": annotations}})
+    def accept(self, **status: Any) -> None:
+        """Complete a manual backup that has accepted the data, unless `status` says otherwise."""
+        self.at += timedelta(minutes=5)
+        stored = {"phase": "Completed", "accepted": True, "clusterID": self.cluster_id, "startedAt": timestamp(self.at)}
+        spec = {"clusterRef": {"name": "a"}, "store": manifest()["spec"]["store"], "acceptClusterID": self.cluster_id}
+        head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdBackup", "metadata": {"name": "accepted"}}
+        self.put({**head, "spec": spec, "status": stored | status})
+        self.acceptances = accepted_entries(EtcdBackup.model_validate(self.named("EtcdBackup", "accepted")))
         self.reconcile()
 
     def is_paused(self) -> bool:
@@ -116,7 +125,7 @@ def test_replaced_keys_pause_retention(survivors: int, new_keys: int) -> None:
         run_with_keys(world, revision, range(survivors), range(1000, 1000 + new_keys))
     assert (len(world.retained()), world.is_paused()) == (3, True)
     assert world.refusal()
-    world.accept(world.retained()[-1])
+    world.accept()
     assert (len(world.retained()), world.is_paused()) == (1, False)
 
 
@@ -171,7 +180,7 @@ def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
     world.run(900, internal=NO_KEY_AGES)
     assert not world.is_paused()
     world.run(901, internal=NO_KEY_AGES)
-    world.accept(world.retained()[-1])
+    world.accept()
     assert (world.retained_keys(), world.is_paused()) == ([901], False)
 
 
@@ -334,12 +343,11 @@ def test_quorum_recovery_does_not_end_a_pause() -> None:
 def test_accepting_a_backup_resumes_retention_until_the_next_collapse() -> None:
     world = Scheduled()
     world.run(900, 100, 101)
-    command = f"kubectl annotate -n ns etcdbackup a-20261121-1000 {SUPERSEDE_EARLIER_BACKUPS}={3:064x}"
-    assert command in world.get_condition("Degraded")["message"]
-    world.accept(world.retained()[-1])
+    assert "`kubectl etcd accept -n ns a --schedule a`" in world.get_condition("Degraded")["message"]
+    world.accept()
     assert (world.retained_keys(), world.is_paused()) == ([101], False)
     world.run(102, 0)
-    assert (world.retained_keys(), world.is_paused()) == ([101, 102, 0], True)
+    assert (world.retained_keys(), world.is_paused()) == ([102, 0], True)
 
 
 def test_acceptance_outlasts_the_last_backup_of_the_earlier_data() -> None:
@@ -347,18 +355,16 @@ def test_acceptance_outlasts_the_last_backup_of_the_earlier_data() -> None:
     world.run(900)
     world.switch_data("e2")
     world.run(10)
-    world.accept(world.retained()[-1])
+    world.accept()
     world.run(11, 12, 13)
-    assert (world.retained_keys(), world.is_paused()) == ([900, 10, 13], False)
+    assert (world.retained_keys(), world.is_paused()) == ([900, 13], False)
 
 
-@pytest.mark.parametrize(
-    ("index", "value"), [(0, ""), (1, "true"), (1, f"{1:064x}")], ids=["earlier backup", "wrong value", "copied value"]
-)
-def test_mistaken_acceptance_has_no_effect(index: int, value: str) -> None:
+@pytest.mark.parametrize("status", [{"accepted": None}, {"phase": "Failed"}, {"clusterID": "e2"}], ids=str)
+def test_acceptance_that_is_not_stored_or_of_other_data_has_no_effect(status: Manifest) -> None:
     world = Scheduled()
     world.run(900, 0)
-    world.accept(world.retained()[index], value)
+    world.accept(**status)
     assert (world.retained_keys(), world.is_paused()) == ([900, 0], True)
 
 

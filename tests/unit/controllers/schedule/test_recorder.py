@@ -277,9 +277,10 @@ def test_segments_are_pruned_only_up_to_the_oldest_remaining_base() -> None:
     assert pruned_before(observed, 0) == ["110"]
     assert pruned_before(observed, 1) == ["100"]
     assert pruned_before(with_backup(observed, 0, cluster_id="e0"), 0) == [None]
-    accepted = with_backup(observed, 1, contents=replace(observed.backups[1].contents, is_accepted=True))
-    assert pruned_before(accepted, 0) == ["110"]
-    assert pruned_before(with_backup(accepted, 0, has_released_segments=True), 2) == [None]
+    more_keys = KeyAges.of([1, 1], sampled=False)  # The largest backup is a reference.
+    referenced = with_backup(observed, 1, contents=replace(observed.backups[1].contents, key_ages=more_keys))
+    assert pruned_before(referenced, 0) == ["110"]
+    assert pruned_before(with_backup(referenced, 0, has_released_segments=True), 2) == [None]
 
 
 @pytest.mark.parametrize(

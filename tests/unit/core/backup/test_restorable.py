@@ -11,13 +11,12 @@ from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.cluster.observe.restore import RestoreObserver
 from etcd_operator.core.backup.restorable import (
     acceptance_of,
-    contents_of,
     not_found_problem,
     request_for,
     restore_source_of,
     version_problem,
 )
-from etcd_operator.core.kube.names import SUPERSEDE_EARLIER_BACKUPS, Manifest
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem
 from support.builders import etcd_cluster
 from support.fakes.api import Api
@@ -104,14 +103,9 @@ def test_wait_names_what_blocks_the_backup(phase: str, is_named: bool) -> None:
     assert ("The cause." in result.message) == is_named
 
 
-@pytest.mark.parametrize(
-    ("sha256", "consent", "is_accepted"),
-    [("ab", "ab", True), ("", "", False), ("ab", "cd", False), ("ab", "e1", False)],
-    ids=["this snapshot", "unknown snapshot", "earlier snapshot", "cluster ID"],
-)
-def test_acceptance_names_one_snapshot(sha256: str, consent: str, is_accepted: bool) -> None:
-    raw = manifest(clusterID="e1", snapshotSHA256=sha256, startedAt="2026-01-01T00:00:00Z")
-    raw["metadata"]["annotations"] = {SUPERSEDE_EARLIER_BACKUPS: consent}
+@pytest.mark.parametrize("is_accepted", [True, False])
+def test_only_the_status_shows_an_acceptance(is_accepted: bool) -> None:
+    raw = manifest(clusterID="e1", accepted=is_accepted, startedAt="2026-01-01T00:00:00Z")
+    raw["spec"]["acceptClusterID"] = "e1"
     backup = EtcdBackup.model_validate(raw)
-    assert contents_of(backup).is_accepted == is_accepted
     assert (acceptance_of(backup) is not None) == is_accepted

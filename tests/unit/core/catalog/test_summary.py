@@ -48,7 +48,7 @@ def test_old_summary_gives_the_same_histories_as_the_catalog(
     cluster_id: str, history: tuple[str, ...], expected: list[str]
 ) -> None:
     known = replace(NAME_ONLY, cluster_id=cluster_id, history=history)
-    summary = parse_summary(json.loads(json.dumps(summarize(FORKED, "s", NAME_ONLY))), START)
+    summary = parse_summary(json.loads(json.dumps(summarize(FORKED, "s", NAME_ONLY.key))), START)
     assert summary is not None
     others = other_histories(summary, known)
     query = Query(cluster=known, schedule="s", command="restore")
@@ -61,7 +61,7 @@ def test_summary_keeps_the_original_beside_many_drills_and_marks_them() -> None:
     original = backup("e1", 0, 100, history=tuple(with_site((), "east", "e1")))
     forks = {f"d{n}": tuple(with_site(forked("e1", 100, f"d{n}", n), "west")) for n in range(1, 7)}
     drills = (backup(name, 10 + int(name[1]), 9000, history=history) for name, history in forks.items())
-    summary = parse_summary(summarize(catalog(original, *drills), "s", NAME_ONLY), START)
+    summary = parse_summary(summarize(catalog(original, *drills), "s", NAME_ONLY.key), START)
     assert summary is not None
     marks = {head.cluster_id: candidate_of(head).may_be_drill for head in other_histories(summary, NAME_ONLY)}
     assert marks == {"d3": True, "d4": True, "d5": True, "d6": True, "e1": False}
@@ -69,7 +69,7 @@ def test_summary_keeps_the_original_beside_many_drills_and_marks_them() -> None:
 
 def test_rebuild_ends_a_reported_fork_that_has_stored_nothing() -> None:
     stored = catalog(backup("e1", 0, 100), *markers(forked("e1", 100, "b1", 10)))
-    summary = parse_summary(summarize(stored, "s", NAME_ONLY), START)
+    summary = parse_summary(summarize(stored, "s", NAME_ONLY.key), START)
     assert summary is not None
     rebuilt = replace(NAME_ONLY, cluster_id="b2", history=forked("e1", 100, "b2", 20))
     assert other_histories(summary, rebuilt) == ()
@@ -81,7 +81,7 @@ def test_choice_that_is_applied_again_does_not_hide_what_was_written_since_its_f
     again = forked("e1", 100, "e3", 50) + accepted("e3", 50)
     stored = catalog(backup("e1", 0, 100), backup("e2", 20, 9000, history=first), backup("e3", 60, 9900, history=again))
     known = replace(NAME_ONLY, cluster_id="e3", history=again)
-    summary = parse_summary(summarize(stored, "s", known), START)
+    summary = parse_summary(summarize(stored, "s", known.key), START)
     assert summary is not None
     assert [head.cluster_id for head in other_histories(summary, known)] == ["e2"]
     assert other_histories(summary, replace(known, history=again + accepted("e3", 60))) == ()
@@ -91,7 +91,7 @@ def test_restored_backup_is_held_after_a_loss_until_a_later_one_is_accepted() ->
     history = forked("e1", 100, "e2", 10, replaced="e1") + accepted("e2", 10)
     stored = catalog(backup("e1", 0, 100), backup("e2", 20, 9000, keys=0, history=history))
     known = replace(NAME_ONLY, cluster_id="e2", history=history)
-    summary = parse_summary(summarize(stored, "s", known), START)
+    summary = parse_summary(summarize(stored, "s", known.key), START)
     assert summary is not None
     assert [point.backup for point in held_backups(summary, known)] == [name_at(0)]
     assert held_backups(summary, replace(known, history=history + accepted("e2", 20))) == ()
@@ -107,7 +107,7 @@ def test_child_with_only_a_safety_snapshot_stands_for_its_parent() -> None:
 @pytest.mark.parametrize(("history", "names"), [((), [name_at(0)]), (accepted("e1", 10), [])])
 def test_summary_has_the_backups_that_select_holds(history: tuple[str, ...], names: list[str]) -> None:
     stored = catalog(backup("e1", 0, 100), backup("e1", 10, 200, keys=1, history=history))
-    summary = parse_summary(summarize(stored, "s", NAME_ONLY), START)
+    summary = parse_summary(summarize(stored, "s", NAME_ONLY.key), START)
     assert summary is not None
     assert [point.backup for point in summary.held_backups or ()] == names
 
@@ -131,8 +131,8 @@ def test_invalid_summary_is_ignored(row: Any) -> None:
 
 
 def test_summary_without_room_for_any_history_does_not_deny_them() -> None:
-    assert parse_summary(summarize(FORKED, "s", NAME_ONLY, max_bytes=50), START) is None
-    assert parse_summary(summarize(Catalog(), "s", NAME_ONLY, max_bytes=50), START)
+    assert parse_summary(summarize(FORKED, "s", NAME_ONLY.key, max_bytes=50), START) is None
+    assert parse_summary(summarize(Catalog(), "s", NAME_ONLY.key, max_bytes=50), START)
 
 
 @pytest.mark.parametrize("missing", ["-1", "", "f" * 251, 1, None])

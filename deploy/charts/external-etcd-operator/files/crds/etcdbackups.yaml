@@ -88,6 +88,9 @@ spec:
                 - fieldPath: .encryption
                   message: 'is immutable: create another EtcdBackup instead'
                   rule: has(self.encryption) == has(oldSelf.encryption)
+                - fieldPath: .acceptClusterID
+                  message: 'is immutable: create another EtcdBackup instead'
+                  rule: has(self.acceptClusterID) == has(oldSelf.acceptClusterID)
                 - fieldPath: .encryption.identityRef
                   message: is required if verify is Restore, because the test restore decrypts the backup. Set it,
                     or use Checksum
@@ -492,6 +495,17 @@ spec:
                     - Retain
                     - Delete
                   default: Retain
+                acceptClusterID:
+                  description: |-
+                    The EtcdCluster's status.clusterID, to accept its data in place of all that the store has of it. Immutable.
+
+                    A rebuild then uses this data without asking, and earlier backups can expire. kubectl etcd accept sets this field.
+                  type: string
+                  maxLength: 16
+                  pattern: ^[0-9a-f]{1,16}$
+                  x-kubernetes-validations:
+                    - message: 'is immutable: create another EtcdBackup instead'
+                      rule: self == oldSelf
                 helpers:
                   description: |-
                     Customizations for the pods that save and delete the backup.
@@ -625,6 +639,9 @@ spec:
                 encrypted:
                   description: Whether the stored backup is encrypted for the recipients in spec.encryption.
                   type: boolean
+                accepted:
+                  description: Whether the store has the acceptance that spec.acceptClusterID requests.
+                  type: boolean
                 warning:
                   description: 'Reason why a complete backup may be unreliable. Corrupt: etcd reported that the
                     data differs between members. WithoutQuorum: the cluster had no quorum, so the latest writes
@@ -733,8 +750,8 @@ spec:
                           format: date-time
                           maxLength: 64
                         histories:
-                          description: The histories that have data and that nothing has superseded. Normally there
-                            is one.
+                          description: The histories that have data and that no restore or acceptance has ended.
+                            Normally there is one.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic

@@ -836,8 +836,8 @@ spec:
                           format: date-time
                           maxLength: 64
                         histories:
-                          description: The histories that have data and that nothing has superseded. Normally there
-                            is one.
+                          description: The histories that have data and that no restore or acceptance has ended.
+                            Normally there is one.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic

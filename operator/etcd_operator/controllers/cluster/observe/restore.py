@@ -51,7 +51,9 @@ def bootstrap_backup_name(cluster: EtcdCluster) -> str:
 def _without_source(cluster: EtcdCluster, run: StoreRun | None, problem: Problem) -> InitialData:
     """Apply `spec.bootstrap.startEmptyIfNoBackup`. Only a pod that has listed the store can show that it is empty."""
     is_empty = run is not None and isinstance(run.result, Failed) and run.result.code == ErrorCode.STORE_EMPTY
-    if run is None or not is_empty or not cluster.spec.bootstrap.start_empty_if_no_backup:
+    bootstrap = cluster.spec.bootstrap
+    is_allowed = bootstrap.start_empty_if_no_backup and bootstrap.from_ is not None and bootstrap.from_.is_latest
+    if run is None or not is_empty or not is_allowed:
         return InitialData(run=run, problem=problem)
     if run.task.store.volume:  # The CRD cannot check the store of a schedule.
         advice = (

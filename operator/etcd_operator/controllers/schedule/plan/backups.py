@@ -71,7 +71,6 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         cluster_id=etcd_backup.timeline_id,
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
-        snapshot_sha256=status.snapshot_sha256 or "",
         stored_bytes=status.stored_bytes or 0,
         contents=contents_of(etcd_backup),
         replaces=frozenset(filter(None, replaces)),

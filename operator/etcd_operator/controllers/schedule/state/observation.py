@@ -11,12 +11,12 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.backup.lineage import cluster_lineage, cluster_timeline_id
 from etcd_operator.core.backup.missing import Presence
-from etcd_operator.core.backup.restore_history import acceptances, forks
+from etcd_operator.core.backup.restore_history import Acceptance, acceptances, forks
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
 from etcd_operator.core.catalog.known_cluster import known_cluster_of
-from etcd_operator.core.catalog.timelines import KnownCluster
+from etcd_operator.core.catalog.timelines import KnownCluster, came_with
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording
 from etcd_operator.core.etcd.model import version_key
@@ -46,7 +46,7 @@ class BackupRecord:
         revision: The etcd revision of the snapshot, or 0 until it is stored.
         snapshot_bytes: Uncompressed size.
         stored_bytes: Size in the store.
-        contents: What decides whether this backup supersedes the earlier ones.
+        contents: What decides whether this backup can stand in for the earlier ones.
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
         locked_until: The store refuses to delete the backup before this time.
@@ -77,7 +77,6 @@ class BackupRecord:
     cluster_id: str = ""
     revision: int = 0
     snapshot_bytes: int = 0
-    snapshot_sha256: str = ""
     stored_bytes: int = 0
     contents: Contents
     replaces: frozenset[str] = frozenset()
@@ -152,7 +151,7 @@ class Observation:
     cluster: EtcdClusterStatus = field(default_factory=EtcdClusterStatus)
     #: None if the EtcdCluster does not exist.
     cluster_spec: EtcdClusterSpec | None = field(default_factory=EtcdClusterSpec)
-    #: The acceptances on all EtcdBackups of the cluster. They are read only if retention would otherwise pause.
+    #: The acceptances on all complete EtcdBackups in the store. They are read only if retention would otherwise pause.
     accepted: tuple[str, ...] = ()
     #: The test of the store. None if the status records its success and its pod is gone.
     store_check: StoreRun | None = None
@@ -223,7 +222,7 @@ class Observation:
     @property
     def known_cluster(self) -> KnownCluster:
         key = f"{self.schedule.metadata.namespace}/{self.schedule.spec.cluster_ref.name}"
-        entries = (entry for backup in self.backups for entry in backup.accepted)
+        entries = (entry for backup in self.backups if backup.completed for entry in backup.accepted)
         return known_cluster_of(key, self.cluster, {*entries, *self.accepted})
 
     @property
@@ -233,8 +232,16 @@ class Observation:
         return max((choice.time for choice in choices if choice.cluster_id in lineage), default=None)
 
     @property
+    def stored_acceptances(self) -> list[Acceptance]:
+        """The acceptances that backups have made and stored, without the choices that came with restores."""
+        history = set(self.known_cluster.history).union(*(backup.contents.history for backup in self.backups))
+        fork_of = {fork.child: fork for fork in forks(history)}
+        choices = acceptances(self.known_cluster.history)
+        return [choice for choice in choices if not came_with(choice, fork_of.get(choice.cluster_id))]
+
+    @property
     def succession(self) -> Succession:
-        """How the last good backup compares with the earlier ones that may have data.
+        """How the last good backup compares with the earlier ones that may have data, since the last acceptance.
 
         Those include the last recreated EtcdBackup, even if its lookup has not succeeded. After the loss of a
         Kubernetes cluster, it may be the only trace of the real data.
@@ -244,6 +251,9 @@ class Observation:
             return Succession()
         backups = self.backups[: self.backups.index(good[-1]) + 1]
         backups = tuple(backup for backup in backups if not backup.terminating and not backup.is_missing)
+        lineage = cluster_lineage(self.cluster)
+        if times := [choice.time for choice in self.stored_acceptances if choice.cluster_id in lineage]:
+            backups = tuple(backup for backup in backups if backup.taken_at >= max(times))
         names = {backup.name for backup in good}
         names |= {backup.name for backup in backups if backup.completed and not backup.good}
         recreated = [backup for backup in backups if backup.recreated]
