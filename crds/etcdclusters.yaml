@@ -3688,7 +3688,7 @@ spec:
                       description: |-
                         Phase of the restore. It can be canceled until the members switch to the restored data.
 
-                        Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data. Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous data. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).
+                        Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data. Failed: the message gives the cause and says which data is served. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).
                       type: string
                       enum:
                         - Staging
@@ -3696,12 +3696,10 @@ spec:
                         - Starting
                         - Completed
                         - Failed
-                        - RollingBack
-                        - RolledBack
                         - Skipped
                     reason:
                       description: |-
-                        Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing or RollbackFailed.
+                        Machine-readable cause of the Failed phase, such as BackupDamaged or DecryptionKeyMissing.
 
                         RestoreFailed is used if there is no more specific reason.
                       type: string
@@ -4118,6 +4116,10 @@ spec:
                         restored data.
                       type: string
                       maxLength: 512
+                    rollback:
+                      description: Whether the restored data is that from before an earlier restore. Set after the
+                        members switch to it.
+                      type: boolean
                     revision:
                       description: |-
                         Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen.
@@ -4133,7 +4135,7 @@ spec:
                   description: |-
                     Finished restore requests and former etcd cluster IDs. A recreated EtcdRestore that is listed here is skipped.
 
-                    ID: the members switched to the data of this request. ID/rollback: the request was rolled back. ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the cluster had this etcd cluster ID before. ID.REVISION/source: a backup of that cluster was restored. TIMELINE.ID.TIME/timeline: a copy of the volumes started a new timeline. The list is also stored on the members' PersistentVolumeClaims.
+                    ID: the members switched to the data of this request. ID/abandoned: the request failed before it changed any data. ID/replaced: the cluster had this etcd cluster ID before. ID.REVISION/source: a backup of that cluster was restored. TIMELINE.ID.TIME/timeline: a copy of the volumes started a new timeline. The list is also stored on the members' PersistentVolumeClaims.
                   type: array
                   maxItems: 4096
                   x-kubernetes-list-type: atomic

@@ -35,7 +35,7 @@ spec:
         - name: Ready
           type: string
           jsonPath: .status.conditions[?(@.type=='Ready')].status
-          description: Whether the outcome matches the spec
+          description: Whether it has completed
         - name: Expires
           type: string
           jsonPath: .status.expiresAt
@@ -56,7 +56,7 @@ spec:
           description: |-
             EtcdRestore restores a backup once, into an EtcdCluster.
 
-            Deleting it before the members switch to the restored data cancels the restore. After that point, the restore continues. Recreating it with the same name and backup does not repeat the restore.
+            Deleting it before the members switch to the restored data cancels the restore. After that point, the restore continues. Recreating it with the same name and source does not repeat the restore. To roll it back, create another EtcdRestore with spec.from.beforeRestore.
           type: object
           properties:
             apiVersion:
@@ -96,12 +96,15 @@ spec:
                       minLength: 1
                       maxLength: 253
                 from:
-                  description: Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it
-                    is the latest. Immutable.
+                  description: Data to restore. Set one of backupRef, scheduleRef, store and beforeRestore. Immutable.
                   type: object
                   x-kubernetes-validations:
-                    - message: must specify exactly one of backupRef, scheduleRef or store
-                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                    - message: must specify exactly one of backupRef, scheduleRef, store or beforeRestore
+                      rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store), has(self.beforeRestore)].exists_one(isSet,
+                        isSet)'
+                    - fieldPath: .beforeRestore
+                      message: cannot be combined with name, time or revision. Remove those fields
+                      rule: '!has(self.beforeRestore) || !has(self.name) && !has(self.time) && !has(self.revision)'
                     - fieldPath: .backupRef
                       message: cannot be combined with name, time or revision. To restore later writes, use scheduleRef
                         or store
@@ -499,6 +502,14 @@ spec:
                       type: integer
                       minimum: 1
                       maximum: 9007199254740992
+                    beforeRestore:
+                      description: |-
+                        Name of the EtcdRestore to roll back, even if that object was deleted. It must be the cluster's last restore.
+
+                        The cluster returns to the data that this restore replaced, which is retained on the members' volumes.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
                 decryption:
                   description: Private keys, which an encrypted backup requires. A change has no effect after the
                     phase Staging has begun.
@@ -525,23 +536,16 @@ spec:
                           maxLength: 253
                 safetySnapshot:
                   description: |-
-                    Whether to back up the current data before the restore, and before its rollback. If that snapshot cannot be taken, change this field to false to continue. It does not apply to a new, empty cluster, if every member has lost its data, or to the rollback of restored data that has never started.
+                    Whether to back up the current data before the restore. If that snapshot cannot be taken, change this field to false to continue. It does not apply to a new, empty cluster, if every member has lost its data, or to the rollback of restored data that has never started.
 
-                    The snapshot goes to the store of the source. That of a rollback goes to the store of a schedule of the cluster, if it has one that is not suspended.
+                    The snapshot goes to the store of the source. That of a rollback goes to the store of a schedule of the cluster that is not suspended, or else to that of its newest EtcdBackup.
 
-                    If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If none of these exist, it is not encrypted.
+                    If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup (for a rollback, of the newest one), or else for the keys in spec.decryption. If none of these exist, it is not encrypted.
                   type: boolean
                   default: true
-                rollback:
-                  description: |-
-                    Set to true to return to the data that the cluster had before this restore.
-
-                    Until the next backup is complete, a rebuild may lack new writes or return earlier data.
-                  type: boolean
-                  default: false
                 expiresAfter:
                   description: |-
-                    How long the request is valid, from the creation of this object or from setting rollback. Immutable.
+                    How long the request is valid, from the creation of this object. Immutable.
 
                     If the members have not switched to the requested data by then, the request fails and changes no data. The time includes the safety snapshot and the download. The default is 30 minutes, plus 2 minutes for each 240 MiB in status.size. It does not apply to the restore of an EtcdMigration.
                   type: string
@@ -561,9 +565,9 @@ spec:
                   type: integer
                 phase:
                   description: |-
-                    Phase of the restore.
+                    Phase of the restore. Completed, Failed and Skipped are final.
 
-                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack: they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set before the restore started. It starts if you unset that field within spec.expiresAfter.
+                    Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being written next to the current data. Stopping, Starting: all members are switching to the restored data. Skipped: this object was recreated after the restore had finished, and the restore did not run again.
                   type: string
                   enum:
                     - Pending
@@ -573,9 +577,6 @@ spec:
                     - Starting
                     - Completed
                     - Failed
-                    - RollingBack
-                    - RolledBack
-                    - Canceled
                     - Skipped
                 message:
                   description: Human-readable details of the phase, including any action to take.
@@ -597,8 +598,7 @@ spec:
                     status, and never changes.
                   type: boolean
                 expiresAt:
-                  description: Time when the restore or rollback fails, unless the members have switched to its
-                    data. See spec.expiresAfter.
+                  description: Time when the restore fails, unless the members have switched to its data. See spec.expiresAfter.
                   type: string
                   format: date-time
                   maxLength: 64
@@ -1013,18 +1013,11 @@ spec:
                   type: string
                   format: date-time
                   maxLength: 64
-                rollback:
-                  description: 'Why the rollback does not proceed. Rejected: the cluster cannot return to the previous
-                    data, or was deleted. Skipped: this object was recreated with that field set.'
-                  type: string
-                  enum:
-                    - Rejected
-                    - Skipped
                 conditions:
                   description: |-
                     Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
-                    Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False if Skipped.
+                    Ready: the restore has completed. It is False if Skipped.
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:
@@ -1072,3 +1065,8 @@ spec:
           x-kubernetes-validations:
             - message: 'metadata.name must have at most 42 characters: the safety snapshot is named after it'
               rule: size(self.metadata.name) <= 42
+            - fieldPath: .spec
+              message: is immutable after the restore has finished. You can delete this EtcdRestore, which changes
+                no data
+              rule: '!(oldSelf.?status.?phase.orValue('''') in [''Completed'', ''Failed'', ''Skipped'']) || self.spec
+                == oldSelf.spec'

@@ -6539,21 +6539,17 @@ spec:
                       Staging: the backup is being written next to the current data while the members keep serving.
                       Stopping: all members are stopping. Starting: the restored cluster is starting and being checked.
                       Completed: it serves the restored data. Failed: the message gives the cause and says which
-                      data is served. RollingBack, RolledBack: the cluster is returning or has returned to its previous
-                      data. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).'
+                      data is served. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).'
                     enum:
                     - Staging
                     - Stopping
                     - Starting
                     - Completed
                     - Failed
-                    - RollingBack
-                    - RolledBack
                     - Skipped
                     type: string
                   reason:
-                    description: 'Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing
-                      or RollbackFailed.
+                    description: 'Machine-readable cause of the Failed phase, such as BackupDamaged or DecryptionKeyMissing.
 
 
                       RestoreFailed is used if there is no more specific reason.'
@@ -6566,6 +6562,10 @@ spec:
 
                       A restore for a migration keeps the revision of the backup instead.'
                     type: integer
+                  rollback:
+                    description: Whether the restored data is that from before an earlier restore. Set after the
+                      members switch to it.
+                    type: boolean
                   since:
                     description: Time when the restore entered the current state.
                     format: date-time
@@ -6993,11 +6993,10 @@ spec:
                   is listed here is skipped.
 
 
-                  ID: the members switched to the data of this request. ID/rollback: the request was rolled back.
-                  ID/abandoned: the request failed or was canceled before it changed any data. ID/replaced: the
-                  cluster had this etcd cluster ID before. ID.REVISION/source: a backup of that cluster was restored.
-                  TIMELINE.ID.TIME/timeline: a copy of the volumes started a new timeline. The list is also stored
-                  on the members'' PersistentVolumeClaims.'
+                  ID: the members switched to the data of this request. ID/abandoned: the request failed before
+                  it changed any data. ID/replaced: the cluster had this etcd cluster ID before. ID.REVISION/source:
+                  a backup of that cluster was restored. TIMELINE.ID.TIME/timeline: a copy of the volumes started
+                  a new timeline. The list is also stored on the members'' PersistentVolumeClaims.'
                 items:
                   maxLength: 512
                   type: string
@@ -9064,7 +9063,7 @@ spec:
       jsonPath: .status.phase
       name: Status
       type: string
-    - description: Whether the outcome matches the spec
+    - description: Whether it has completed
       jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
@@ -9088,7 +9087,8 @@ spec:
 
 
           Deleting it before the members switch to the restored data cancels the restore. After that point, the
-          restore continues. Recreating it with the same name and backup does not repeat the restore.'
+          restore continues. Recreating it with the same name and source does not repeat the restore. To roll it
+          back, create another EtcdRestore with spec.from.beforeRestore.'
         properties:
           apiVersion:
             description: externaletcd.io/v1alpha1.
@@ -9146,8 +9146,7 @@ spec:
                 - identityRef
                 type: object
               expiresAfter:
-                description: 'How long the request is valid, from the creation of this object or from setting rollback.
-                  Immutable.
+                description: 'How long the request is valid, from the creation of this object. Immutable.
 
 
                   If the members have not switched to the requested data by then, the request fails and changes
@@ -9162,8 +9161,7 @@ spec:
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: self == oldSelf
               from:
-                description: Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is
-                  the latest. Immutable.
+                description: Data to restore. Set one of backupRef, scheduleRef, store and beforeRestore. Immutable.
                 properties:
                   backupRef:
                     description: An EtcdBackup in the same namespace. The restore waits until it exists and is Completed.
@@ -9176,6 +9174,16 @@ spec:
                     required:
                     - name
                     type: object
+                  beforeRestore:
+                    description: 'Name of the EtcdRestore to roll back, even if that object was deleted. It must
+                      be the cluster''s last restore.
+
+
+                      The cluster returns to the data that this restore replaced, which is retained on the members''
+                      volumes.'
+                    maxLength: 253
+                    minLength: 1
+                    type: string
                   name:
                     description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
@@ -9559,8 +9567,12 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: must specify exactly one of backupRef, scheduleRef or store
-                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store)].exists_one(isSet, isSet)'
+                - message: must specify exactly one of backupRef, scheduleRef, store or beforeRestore
+                  rule: '[has(self.backupRef), has(self.scheduleRef), has(self.store), has(self.beforeRestore)].exists_one(isSet,
+                    isSet)'
+                - fieldPath: .beforeRestore
+                  message: cannot be combined with name, time or revision. Remove those fields
+                  rule: '!has(self.beforeRestore) || !has(self.name) && !has(self.time) && !has(self.revision)'
                 - fieldPath: .backupRef
                   message: cannot be combined with name, time or revision. To restore later writes, use scheduleRef
                     or store
@@ -9577,28 +9589,21 @@ spec:
                   rule: '!has(self.time) || !has(self.revision)'
                 - message: 'is immutable: delete this EtcdRestore and create another'
                   rule: self == oldSelf
-              rollback:
-                default: false
-                description: 'Set to true to return to the data that the cluster had before this restore.
-
-
-                  Until the next backup is complete, a rebuild may lack new writes or return earlier data.'
-                type: boolean
               safetySnapshot:
                 default: true
-                description: 'Whether to back up the current data before the restore, and before its rollback. If
-                  that snapshot cannot be taken, change this field to false to continue. It does not apply to a
-                  new, empty cluster, if every member has lost its data, or to the rollback of restored data that
-                  has never started.
+                description: 'Whether to back up the current data before the restore. If that snapshot cannot be
+                  taken, change this field to false to continue. It does not apply to a new, empty cluster, if every
+                  member has lost its data, or to the rollback of restored data that has never started.
 
 
                   The snapshot goes to the store of the source. That of a rollback goes to the store of a schedule
-                  of the cluster, if it has one that is not suspended.
+                  of the cluster that is not suspended, or else to that of its newest EtcdBackup.
 
 
                   If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the
-                  same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup, or else
-                  for the keys in spec.decryption. If none of these exist, it is not encrypted.'
+                  same recipients. Otherwise it is encrypted for the recipients of the source EtcdBackup (for a
+                  rollback, of the newest one), or else for the keys in spec.decryption. If none of these exist,
+                  it is not encrypted.'
                 type: boolean
             required:
             - clusterRef
@@ -9639,8 +9644,7 @@ spec:
                   problem needs attention.
 
 
-                  Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False
-                  if Skipped.'
+                  Ready: the restore has completed. It is False if Skipped.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -9684,8 +9688,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               expiresAt:
-                description: Time when the restore or rollback fails, unless the members have switched to its data.
-                  See spec.expiresAfter.
+                description: Time when the restore fails, unless the members have switched to its data. See spec.expiresAfter.
                 format: date-time
                 maxLength: 64
                 type: string
@@ -9701,15 +9704,13 @@ spec:
                 description: The metadata.generation that this status is based on.
                 type: integer
               phase:
-                description: 'Phase of the restore.
+                description: 'Phase of the restore. Completed, Failed and Skipped are final.
 
 
                   Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging:
                   the backup is being written next to the current data. Stopping, Starting: all members are switching
-                  to the restored data. RollingBack: they are returning to the previous data. Completed, Failed,
-                  RolledBack: the restore has ended. Skipped: this object was recreated after the restore had finished,
-                  and the restore did not run again. Canceled: spec.rollback was set before the restore started.
-                  It starts if you unset that field within spec.expiresAfter.'
+                  to the restored data. Skipped: this object was recreated after the restore had finished, and the
+                  restore did not run again.'
                 enum:
                 - Pending
                 - Snapshotting
@@ -9718,16 +9719,6 @@ spec:
                 - Starting
                 - Completed
                 - Failed
-                - RollingBack
-                - RolledBack
-                - Canceled
-                - Skipped
-                type: string
-              rollback:
-                description: 'Why the rollback does not proceed. Rejected: the cluster cannot return to the previous
-                  data, or was deleted. Skipped: this object was recreated with that field set.'
-                enum:
-                - Rejected
                 - Skipped
                 type: string
               safetySnapshot:
@@ -10155,6 +10146,11 @@ spec:
         x-kubernetes-validations:
         - message: 'metadata.name must have at most 42 characters: the safety snapshot is named after it'
           rule: size(self.metadata.name) <= 42
+        - fieldPath: .spec
+          message: is immutable after the restore has finished. You can delete this EtcdRestore, which changes no
+            data
+          rule: '!(oldSelf.?status.?phase.orValue('''') in [''Completed'', ''Failed'', ''Skipped'']) || self.spec
+            == oldSelf.spec'
     served: true
     storage: true
     subresources:

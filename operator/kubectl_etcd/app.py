@@ -382,8 +382,8 @@ def restore(
         raise BadParameter("--prefix is empty. To restore all keys, omit it.")
     if prefix and not safety_snapshot:
         raise BadParameter("--prefix always takes a safety snapshot. Omit --no-safety-snapshot.")
-    if rollback and (expires_after or identity_secret):
-        raise BadParameter("--expires-after and --identity-secret do not apply to --rollback.")
+    if rollback and identity_secret:
+        raise BadParameter("--identity-secret does not apply to --rollback.")
     data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
@@ -397,7 +397,9 @@ def restore(
         raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
-        roll_back(ctx.obj, name, options, restore_name=restore_name, safety_snapshot=safety_snapshot)
+        roll_back(
+            ctx.obj, name, options, undone=restore_name, expires_after=expires_after, safety_snapshot=safety_snapshot
+        )
     elif prefix:
         restore_keys(
             ctx.obj,

@@ -166,6 +166,14 @@ def test_restore_of_a_migration_is_not_rolled_back(plugin: Plugin, kubectl: Kube
     raw = manifest(for_migration=True, safetySnapshot=False)
     metadata = {key: raw["metadata"][key] for key in ("name", "annotations")}
     kubectl.ok("create", "-f", "-", stdin={**raw, "metadata": metadata})
-    progress = {"id": REQUEST_ID, "phase": "Completed", "message": "Done.", "since": LONG_AGO}
+    progress = {"id": REQUEST_ID, "phase": "Completed", "message": "Done.", "since": LONG_AGO, "clusterID": "c1"}
     set_status(kubectl, "etcdcluster/a", {"restore": progress})
     assert_one_line_error(plugin.try_run("restore", "a", "--rollback", "--yes"), "belongs to an EtcdMigration")
+
+
+def test_rollback_of_a_deleted_restore_is_a_new_restore(plugin: Plugin, kubectl: Kubectl) -> None:
+    progress = {"id": REQUEST_ID, "phase": "Completed", "message": "Done.", "since": LONG_AGO, "clusterID": "c1"}
+    set_status(kubectl, "etcdcluster/a", {"restore": progress})
+    output = plugin.run("restore", "a", "--rollback", "--expires-after", "2h", "--yes", "--no-wait", "-o", "json")
+    spec = json.loads(output)["spec"]
+    assert (spec["from"], spec["expiresAfter"]) == ({"beforeRestore": "back"}, "2h")

@@ -1,6 +1,7 @@
 """The EtcdRestore resource, from which `crds/etcdrestores.yaml` is generated."""
 
 import hashlib
+import re
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
@@ -21,7 +22,7 @@ from etcd_operator.api.cel import duration_between, immutable
 from etcd_operator.api.encryption import MAX_RECIPIENTS, Decryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
-from etcd_operator.api.source import Source
+from etcd_operator.api.source import InPlaceSource
 from etcd_operator.api.store import BackupLocation
 from etcd_operator.api.units import Duration, Quantity
 
@@ -31,8 +32,7 @@ MAX_RESTORE_NAME_LENGTH = 42
 #: Label on the EtcdBackup taken before an in-place restore. The value is the name of the EtcdRestore.
 SAFETY_SNAPSHOT_LABEL = "externaletcd.io/safety-snapshot-of"
 
-#: Phases in which a restore is finished. Canceled is not one: such a restore can still start, and needs its backup.
-FINISHED_RESTORE_PHASES = ("Completed", "Failed", "RolledBack", "Skipped")
+FINISHED_RESTORE_PHASES = ("Completed", "Failed", "Skipped")
 
 _IMMUTABLE = immutable("delete this EtcdRestore and create another")
 DEFAULT_RESTORE_LIFETIME, MAX_RESTORE_LIFETIME = Duration("30m"), Duration("24h")
@@ -56,31 +56,26 @@ class EtcdRestoreSpec(ApiModel):
     Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Until the
     next backup is complete, a rebuild may lack new writes or return earlier data, even with continuous backup.
     """
-    from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
-    """Data to restore. Set one of backupRef, scheduleRef and store. Without a point, it is the latest. Immutable."""
+    from_: Annotated[InPlaceSource, Field(alias="from"), _IMMUTABLE]
+    """Data to restore. Set one of backupRef, scheduleRef, store and beforeRestore. Immutable."""
     decryption: Decryption | None = None
     """Private keys, which an encrypted backup requires. A change has no effect after the phase Staging has begun."""
     safety_snapshot: bool = True
-    """Whether to back up the current data before the restore, and before its rollback. If that snapshot cannot be
-    taken, change this field to false to continue. It does not apply to a new, empty cluster, if every member has lost
-    its data, or to the rollback of restored data that has never started.
+    """Whether to back up the current data before the restore. If that snapshot cannot be taken, change this field to
+    false to continue. It does not apply to a new, empty cluster, if every member has lost its data, or to the rollback
+    of restored data that has never started.
 
-    The snapshot goes to the store of the source. That of a rollback goes to the store of a schedule of the cluster, if
-    it has one that is not suspended.
+    The snapshot goes to the store of the source. That of a rollback goes to the store of a schedule of the cluster that
+    is not suspended, or else to that of its newest EtcdBackup.
 
     If an EtcdBackupSchedule of the cluster encrypts its backups, the snapshot is encrypted for the same recipients.
-    Otherwise it is encrypted for the recipients of the source EtcdBackup, or else for the keys in spec.decryption. If
-    none of these exist, it is not encrypted.
-    """
-    rollback: bool = False
-    """Set to true to return to the data that the cluster had before this restore.
-
-    Until the next backup is complete, a rebuild may lack new writes or return earlier data.
+    Otherwise it is encrypted for the recipients of the source EtcdBackup (for a rollback, of the newest one), or else
+    for the keys in spec.decryption. If none of these exist, it is not encrypted.
     """
     expires_after: Annotated[Duration, duration_between("30s", str(MAX_RESTORE_LIFETIME), "1h"), _IMMUTABLE] | None = (
         None
     )
-    """How long the request is valid, from the creation of this object or from setting rollback. Immutable.
+    """How long the request is valid, from the creation of this object. Immutable.
 
     If the members have not switched to the requested data by then, the request fails and changes no data. The time
     includes the safety snapshot and the download. The default is 30 minutes, plus 2 minutes for each 240 MiB in
@@ -113,28 +108,13 @@ class EtcdRestoreStatus(ResourceStatus):
     """Observed state of the restore."""
 
     phase: (
-        Literal[
-            "Pending",
-            "Snapshotting",
-            "Staging",
-            "Stopping",
-            "Starting",
-            "Completed",
-            "Failed",
-            "RollingBack",
-            "RolledBack",
-            "Canceled",
-            "Skipped",
-        ]
-        | None
+        Literal["Pending", "Snapshotting", "Staging", "Stopping", "Starting", "Completed", "Failed", "Skipped"] | None
     ) = None
-    """Phase of the restore.
+    """Phase of the restore. Completed, Failed and Skipped are final.
 
     Pending: nothing has changed yet. Snapshotting: the current data is being backed up. Staging: the backup is being
-    written next to the current data. Stopping, Starting: all members are switching to the restored data. RollingBack:
-    they are returning to the previous data. Completed, Failed, RolledBack: the restore has ended. Skipped: this object
-    was recreated after the restore had finished, and the restore did not run again. Canceled: spec.rollback was set
-    before the restore started. It starts if you unset that field within spec.expiresAfter.
+    written next to the current data. Stopping, Starting: all members are switching to the restored data. Skipped: this
+    object was recreated after the restore had finished, and the restore did not run again.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
@@ -148,7 +128,7 @@ class EtcdRestoreStatus(ResourceStatus):
     for_migration: bool | None = None
     """Whether an EtcdMigration created this restore. The value is recorded with the first status, and never changes."""
     expires_at: Time | None = None
-    """Time when the restore or rollback fails, unless the members have switched to its data. See spec.expiresAfter."""
+    """Time when the restore fails, unless the members have switched to its data. See spec.expiresAfter."""
     backup: ShortText | None = None
     """Name of the backup."""
     source: RestoreSource | None = None
@@ -159,14 +139,10 @@ class EtcdRestoreStatus(ResourceStatus):
     """Uncompressed size of the snapshot."""
     completed_at: Time | None = None
     """Time when the restore completed. Clients can write to the restored data shortly before that."""
-    rollback: Literal["Rejected", "Skipped"] | None = None
-    """Why the rollback does not proceed. Rejected: the cluster cannot return to the previous data, or was deleted.
-    Skipped: this object was recreated with that field set.
-    """
     conditions: Conditions = ()
     """Conditions of the restore. Restored: this object restored the backup. Degraded: a problem needs attention.
 
-    Ready: the restore has completed or, if spec.rollback is true, has been rolled back. It is False if Skipped.
+    Ready: the restore has completed. It is False if Skipped.
     """
 
 
@@ -174,7 +150,8 @@ class EtcdRestore(CustomResource):
     """EtcdRestore restores a backup once, into an EtcdCluster.
 
     Deleting it before the members switch to the restored data cancels the restore. After that point, the restore
-    continues. Recreating it with the same name and backup does not repeat the restore.
+    continues. Recreating it with the same name and source does not repeat the restore. To roll it back, create another
+    EtcdRestore with spec.from.beforeRestore.
     """
 
     info: ClassVar[KindInfo] = KindInfo(
@@ -185,18 +162,20 @@ class EtcdRestore(CustomResource):
             Column("Cluster", "string", ".status.cluster", "Target EtcdCluster"),
             Column("Backup", "string", ".status.backup", "Selected backup"),
             STATUS_COLUMN,
-            Column(
-                "Ready",
-                "string",
-                ".status.conditions[?(@.type=='Ready')].status",
-                "Whether the outcome matches the spec",
-            ),
+            Column("Ready", "string", ".status.conditions[?(@.type=='Ready')].status", "Whether it has completed"),
             Column("Expires", "string", ".status.expiresAt", "When the request fails unless the members have switched"),
             AGE_COLUMN,
             MESSAGE_COLUMN,
         ),
     )
-    rules: ClassVar[tuple[Rule, ...]] = (RESTORE_NAME_RULE,)
+    rules: ClassVar[tuple[Rule, ...]] = (
+        RESTORE_NAME_RULE,
+        Rule(
+            f"!(oldSelf.?status.?phase.orValue('') in {list(FINISHED_RESTORE_PHASES)}) || self.spec == oldSelf.spec",
+            "is immutable after the restore has finished. You can delete this EtcdRestore, which changes no data",
+            field_path=".spec",
+        ),
+    )
 
     kind: Literal["EtcdRestore"] = "EtcdRestore"
     spec: EtcdRestoreSpec
@@ -218,6 +197,8 @@ class EtcdRestore(CustomResource):
         # A snapshot's other fields are left out, so that adding a digest does not repeat the restore.
         if stored_name := source.snapshot.path if source.snapshot else source.name:
             names.append(stored_name)
+        if source.before_restore:
+            names += ["before", source.before_restore]
         if source.time or source.revision:
             names.append(source.model_dump_json(include={"time", "revision"}, exclude_none=True))
         return f"{self.metadata.name}-{hashlib.sha256('/'.join(names).encode()).hexdigest()[:8]}"
@@ -225,12 +206,7 @@ class EtcdRestore(CustomResource):
     @property
     def is_finished(self) -> bool:
         """Whether the status is final, regardless of later changes to the EtcdCluster."""
-        status = self.status
-        if status.phase not in FINISHED_RESTORE_PHASES:
-            return False
-        if not self.spec.rollback or status.phase == "RolledBack" or status.rollback == "Skipped":
-            return True
-        return status.rollback == "Rejected" and status.observed_generation == self.metadata.generation
+        return self.status.phase in FINISHED_RESTORE_PHASES
 
     @property
     def is_for_migration(self) -> bool:
@@ -238,3 +214,8 @@ class EtcdRestore(CustomResource):
         if self.status.phase is not None:  # Unlike the status, the annotation can be edited.
             return bool(self.status.for_migration)
         return MIGRATION_UID in self.metadata.annotations
+
+
+def restore_name_of(request_id: str) -> str:
+    """Return the name of the EtcdRestore that has this `EtcdRestore.request_id`."""
+    return re.sub("-[0-9a-f]{8}$", "", request_id)

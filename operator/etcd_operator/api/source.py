@@ -8,6 +8,29 @@ from etcd_operator.api.base import ApiModel, LocalObjectReference, Rule, Time
 from etcd_operator.api.cel import exactly_one_of
 from etcd_operator.api.store import BackupLocation, BackupName, SnapshotFile, Store
 
+_POINT_RULES = (
+    Rule(
+        "!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)",
+        "cannot be combined with name, time or revision. To restore later writes, use scheduleRef or store",
+        field_path=".backupRef",
+    ),
+    Rule(
+        "!has(self.snapshot) || has(self.store)",
+        "requires store, which says where the file is. Use it instead of backupRef or scheduleRef",
+        field_path=".snapshot",
+    ),
+    Rule(
+        "!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)",
+        "cannot be combined with name, time or revision, because a file is imported as it is. Remove those fields",
+        field_path=".snapshot",
+    ),
+    Rule(
+        "!has(self.time) || !has(self.revision)",
+        "cannot be combined with time. Remove one of them",
+        field_path=".revision",
+    ),
+)
+
 
 def is_latest_source(path: str) -> str:
     """Return the CEL expression for `Source.is_latest` of the source at this path."""
@@ -17,29 +40,7 @@ def is_latest_source(path: str) -> str:
 class Source(ApiModel):
     """The data to restore: a place, and optionally a point. Without a point, it is the latest data in that place."""
 
-    rules: ClassVar[tuple[Rule, ...]] = (
-        exactly_one_of("backupRef", "scheduleRef", "store"),
-        Rule(
-            "!has(self.backupRef) || !has(self.name) && !has(self.time) && !has(self.revision)",
-            "cannot be combined with name, time or revision. To restore later writes, use scheduleRef or store",
-            field_path=".backupRef",
-        ),
-        Rule(
-            "!has(self.snapshot) || has(self.store)",
-            "requires store, which says where the file is. Use it instead of backupRef or scheduleRef",
-            field_path=".snapshot",
-        ),
-        Rule(
-            "!has(self.snapshot) || !has(self.name) && !has(self.time) && !has(self.revision)",
-            "cannot be combined with name, time or revision, because a file is imported as it is. Remove those fields",
-            field_path=".snapshot",
-        ),
-        Rule(
-            "!has(self.time) || !has(self.revision)",
-            "cannot be combined with time. Remove one of them",
-            field_path=".revision",
-        ),
-    )
+    rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("backupRef", "scheduleRef", "store"), *_POINT_RULES)
 
     backup_ref: LocalObjectReference | None = None
     """An EtcdBackup in the same namespace. The restore waits until it exists and is Completed."""
@@ -75,4 +76,24 @@ class Source(ApiModel):
     @property
     def needs_selection(self) -> bool:
         """Whether a pod must read the store to find out which data this source means."""
-        return self.backup_ref is None and self.location is None
+        return bool(self.schedule_ref or self.store) and self.location is None
+
+
+class InPlaceSource(Source):
+    """The data to restore in place: that of a backup store, or that from before an earlier restore."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        exactly_one_of("backupRef", "scheduleRef", "store", "beforeRestore"),
+        Rule(
+            "!has(self.beforeRestore) || !has(self.name) && !has(self.time) && !has(self.revision)",
+            "cannot be combined with name, time or revision. Remove those fields",
+            field_path=".beforeRestore",
+        ),
+        *_POINT_RULES,
+    )
+
+    before_restore: Annotated[str, Field(min_length=1, max_length=253)] | None = None
+    """Name of the EtcdRestore to roll back, even if that object was deleted. It must be the cluster's last restore.
+
+    The cluster returns to the data that this restore replaced, which is retained on the members' volumes.
+    """

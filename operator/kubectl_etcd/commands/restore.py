@@ -4,9 +4,10 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
+from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.api.restore import EtcdRestore, restore_name_of
 from etcd_operator.core.kube.conditions import as_json
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -75,57 +76,61 @@ def get_restorable_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
     return cluster
 
 
-def check_no_unfinished_restore(kubectl: Kubectl, name: str) -> None:
-    """Raise `CommandError` if the cluster has an unfinished EtcdRestore.
+def check_no_unfinished_restore(kubectl: Kubectl, name: str, *, ignored: str | None = None) -> None:
+    """Raise `CommandError` if the cluster has an unfinished EtcdRestore, other than the one named `ignored`.
 
     Otherwise, a user who repeats the command after a timeout would queue a second restore.
     """
     for other in objects.list_for(kubectl, EtcdRestore, name):
-        is_rolling_back = other.spec.rollback and other.status.phase == "Completed" and not other.status.rollback
-        if is_rolling_back or other.status.phase not in (*FINISHED_RESTORE_PHASES, "Canceled"):
+        if not other.is_finished and other.metadata.name != ignored:
             advice = "It is part of a migration." if other.is_for_migration else "Wait for it, or delete it first."
             raise CommandError(f"EtcdRestore {other.metadata.name} has not finished. {advice}")
 
 
 def roll_back(
-    kubectl: Kubectl, name: str, options: ChangeOptions, *, restore_name: str | None, safety_snapshot: bool
+    kubectl: Kubectl,
+    name: str,
+    options: ChangeOptions,
+    *,
+    undone: str | None,
+    expires_after: str | None,
+    safety_snapshot: bool,
 ) -> None:
+    """Create the EtcdRestore that undoes the last one. `undone` is the name that the user has given for the latter."""
     cluster = changes.get_active_cluster(kubectl, name)
-    latest = cluster.status.restore
-    restores = objects.list_for(kubectl, EtcdRestore, name)
-    restore = next((entry for entry in restores if latest and entry.request_id == latest.id), None)
-    if restore is None:
+    last = cluster.status.restore
+    last_name = restore_name_of(last.id) if last and last.cluster_id and last.id != BOOTSTRAP_REQUEST_ID else None
+    check_no_unfinished_restore(kubectl, name, ignored=last_name)
+    if last is None or last_name is None:
         raise CommandError(
-            f"EtcdCluster {name} has no EtcdRestore that can be rolled back. To undo an earlier restore, find its "
+            f"EtcdCluster {name} has no restore that can be rolled back. To undo an earlier restore, find its "
             f"safety snapshot with 'kubectl etcd backups {name}', and restore that."
         )
-    if restore_name not in (None, restore.metadata.name):
-        raise CommandError(f"Only the latest restore, {restore.metadata.name}, can be rolled back.")
-    if restore.status.phase == "RolledBack":
-        raise CommandError(f"The latest restore, {restore.metadata.name}, has already been rolled back.")
-    if restore.is_for_migration:
+    if undone not in (None, last_name):
+        raise CommandError(f"Only the latest restore, {last_name}, can be rolled back.")
+    restore = next((item for item in objects.list_for(kubectl, EtcdRestore, name) if item.request_id == last.id), None)
+    if restore and restore.is_for_migration:
         raise CommandError(
-            f"The latest restore, {restore.metadata.name}, belongs to an EtcdMigration. A rollback would leave the "
+            f"The latest restore, {last_name}, belongs to an EtcdMigration. A rollback would leave the "
             "cluster empty. To cancel an unfinished migration, remove its spec.confirm."
         )
-    if restore_name is None:
-        _check_no_later_prefix_restore(kubectl, restore)
-    request = {"rollback": True, "safetySnapshot": safety_snapshot and restore.spec.safety_snapshot}
-    effects = consequences.of_rollback(restore, datetime.now(UTC), safety_snapshot=request["safetySnapshot"])
+    if undone is None:
+        if last.rollback:  # A user who repeats the command after a timeout must not undo its result.
+            raise CommandError(f"The latest restore is already a rollback. To undo it, add --name {last_name}.")
+        restored_at = restore.metadata.creation_timestamp if restore else None
+        _check_no_later_prefix_restore(kubectl, name, last_name, restored_at)
+    if restore and not restore.spec.safety_snapshot:
+        safety_snapshot = False  # The cluster may have no store.
+    completed_at = restore.status.completed_at if restore else None
+    effects = consequences.of_rollback(last_name, completed_at, datetime.now(UTC), safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, effects, options)
-    if restore.spec.rollback and restore.status.rollback and not options.dry_run:
-        # The earlier request was rejected or has expired. A new one counts after the operator has seen it removed.
-        cleared = changes.patch(kubectl, restore, {"spec": {"rollback": False}})
-        removed = progress.Progress("The earlier request was removed.", done=True)
-        outcome = "No rollback was requested."
-        changes.wait(kubectl, EtcdRestore, cleared, lambda _: removed, options.timeout_seconds, outcome=outcome)
-    result = changes.patch(kubectl, restore, {"spec": request}, dry_run=options.dry_run)
-    changes.finish(kubectl, EtcdRestore, result, options, verb="rollback requested", check=progress.rollback_progress)
+    spec = {"from": {"beforeRestore": last_name}, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
+    result = changes.create(kubectl, request_manifest("EtcdRestore", None, name, spec), dry_run=options.dry_run)
+    changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 
-def _check_no_later_prefix_restore(kubectl: Kubectl, restore: EtcdRestore) -> None:
+def _check_no_later_prefix_restore(kubectl: Kubectl, cluster: str, restore: str, restored_at: datetime | None) -> None:
     """Raise `CommandError` if the user probably wants to undo `restore --prefix`. A rollback would rewind all keys."""
-    cluster, restored_at = restore.spec.cluster_ref.name, restore.metadata.creation_timestamp
     for other in objects.list_for(kubectl, EtcdKeyRestore, cluster):
         created_at, snapshot = other.metadata.creation_timestamp, other.status.safety_snapshot
         is_earlier = created_at and restored_at and created_at < restored_at
@@ -133,5 +138,5 @@ def _check_no_later_prefix_restore(kubectl: Kubectl, restore: EtcdRestore) -> No
             prefix = other.spec.keys.prefix
             raise CommandError(
                 f"A later restore has replaced only the prefix {prefix}. To undo that, pass --prefix {prefix} --from "
-                f"{snapshot} instead of --rollback. To roll back all keys, add --name {restore.metadata.name}."
+                f"{snapshot} instead of --rollback. To roll back all keys, add --name {restore}."
             )

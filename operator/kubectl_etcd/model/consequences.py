@@ -9,7 +9,6 @@ from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import ClientCARotation
 from etcd_operator.api.migration import EtcdMigration
-from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.source import Source
 from etcd_operator.api.units import Quantity
@@ -136,12 +135,11 @@ def _safety_snapshot(is_enabled: bool) -> str:
     return "The current data is not backed up first."
 
 
-def of_rollback(restore: EtcdRestore, now: datetime, *, safety_snapshot: bool) -> list[str]:
-    completed_at = restore.status.completed_at
+def of_rollback(restore: str, completed_at: datetime | None, now: datetime, *, safety_snapshot: bool) -> list[str]:
     # A quorum serves clients before all members have started, which is when the restore completes.
     start = f"Clients could use it from shortly before {moment(completed_at, now)}." if completed_at else None
     return [
-        f"The cluster returns to the data that it had before EtcdRestore {restore.metadata.name}.",
+        f"The cluster returns to the data that it had before EtcdRestore {restore}.",
         sentences("All writes to the restored data are lost.", start),
         "A safety snapshot saves that data first, unless it has never started."
         if safety_snapshot

@@ -111,7 +111,7 @@ def failed_backup(overview: Overview) -> EtcdBackup | None:
 
 def active_restores(overview: Overview) -> list[EtcdRestore]:
     """Return the EtcdRestores that can still replace the data. The cluster's status lacks those that wait."""
-    return [item for item in overview.restores or () if not item.is_finished and item.status.phase != "Canceled"]
+    return [item for item in overview.restores or () if not item.is_finished]
 
 
 def next_steps(overview: Overview) -> list[NextStep]:

@@ -13,7 +13,6 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.source import Source
-from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import DEFRAGMENT, TEMPLATE_HASH
 from etcd_operator.core.kube.views import Pod
@@ -178,16 +177,6 @@ def bootstrap_progress(source: Source, cluster: EtcdCluster) -> Progress:
 
 
 def restore_progress(restore: EtcdRestore) -> Progress:
-    if restore.status.phase in ("Failed", "Skipped", "Canceled", "RolledBack"):
+    if restore.status.phase in ("Failed", "Skipped"):
         raise OperationError(f"EtcdRestore {restore.metadata.name} did not complete. {_describe(restore)}")
     return Progress(_describe(restore), done=restore.status.phase == "Completed")
-
-
-def rollback_progress(restore: EtcdRestore) -> Progress:
-    phase = restore.status.phase
-    degraded = find_condition(restore.status.conditions, "Degraded")
-    # A Failed restore can still be rolled back, so only the Degraded reason shows that the rollback was rejected.
-    rejections = (RestoreReason.CANNOT_ROLL_BACK, RestoreReason.CLUSTER_DELETED, RestoreReason.SUPERSEDED)
-    if restore.status.rollback == "Skipped" or (degraded and degraded.reason in rejections):
-        raise OperationError(f"The rollback of {restore.metadata.name} did not complete. {restore.status.message}")
-    return Progress(_describe(restore), done=phase in ("RolledBack", "Canceled"))

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import HelpersStatus
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
+from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.store_access import AGENT_USER
 from etcd_operator.core.helper.pod import AGENT_COMMAND, Purpose, helper_container, helper_pod, with_pull_secrets
@@ -99,7 +99,7 @@ def _capacity_for(content_bytes: int) -> Quantity:
 def is_claim_unneeded(restore: EtcdRestore) -> bool:
     """Whether the restore has finished without a safety snapshot. Its rollback then takes none either."""
     may_have_snapshot = restore.spec.safety_snapshot or restore.status.safety_snapshot is not None
-    return restore.status.phase in FINISHED_RESTORE_PHASES and not may_have_snapshot
+    return restore.is_finished and not may_have_snapshot
 
 
 def upload_pod(cluster: EtcdCluster, upload: Upload, agent: HelpersStatus) -> Manifest:

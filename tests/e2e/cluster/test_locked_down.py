@@ -11,6 +11,7 @@ from e2e.framework.backups import (
     pass_a_moment,
     recover_to,
     restore,
+    roll_back,
     start_recording,
     wait_backup_state,
     wait_restore_state,
@@ -110,8 +111,7 @@ def restore_and_roll_back(etcd: Etcd) -> None:
     etcd.patch({"spec": {"helpers": {"podTemplate": None}}})
     wait_restore_state(etcd, "back", "Completed")
     assert read_greeting(etcd) == "old"
-    restore(etcd, "back", **spec, rollback=True)
-    wait_restore_state(etcd, "back", "RolledBack")
+    wait_restore_state(etcd, roll_back(etcd, "back", safetySnapshot=False), "Completed")
     wait_ready(etcd)
     assert read_greeting(etcd) == "new"
 

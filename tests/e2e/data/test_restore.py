@@ -15,6 +15,7 @@ from e2e.framework.backups import (
     client_settings,
     location_of,
     restore,
+    roll_back,
     send_request,
     store_of,
     wait_backup_state,
@@ -57,9 +58,15 @@ def test_restore_rolls_back(shared: Etcd, s3: S3Server, quorum: str) -> None:
     assert before > backup_revision
     assert shared.read("greeting") == "old"
 
-    restore(shared, name, **request, rollback=True)
-    wait_restore_state(shared, name, "RolledBack")
+    shared.put("greeting", "after")
+    rollback = roll_back(shared, name)
+    assert wait_restore_state(shared, rollback, "Completed")["safetySnapshot"]
     assert shared.read("greeting") == "new"
+    assert wait_restore_state(shared, name, "Completed") == result
+    shared.wait_reconciled()
+    if quorum == "healthy":
+        wait_restore_state(shared, roll_back(shared, rollback, safetySnapshot=False), "Completed")
+        assert shared.read("greeting") == "after"
     shared.wait_reconciled()
 
 
@@ -72,17 +79,11 @@ def test_requests_from_a_pause_do_not_run_after_an_operator_outage(etcd: Etcd, s
     etcd.put("greeting", "after")
     with suspend_operator(etcd.cluster):
         etcd.apply(members=1, paused=True)
-        restore(etcd, "first", **request, rollback=True)
+        rollback = roll_back(etcd, "first")
         restore(etcd, "second", **request)
         etcd.apply(members=1)
-    assert "may have been paused" in wait_restore_state(etcd, "second", "Failed")["message"]
-    etcd.cluster.wait_for_one(
-        lambda raw: raw["status"].get("rollback") == "Rejected",
-        "etcdrestores",
-        etcd.namespace,
-        "first",
-        what="the rejection of the rollback",
-    )
+    for name in ("second", rollback):
+        assert "may have been paused" in wait_restore_state(etcd, name, "Failed")["message"]
     assert etcd.read("greeting") == "after"
 
 
@@ -94,16 +95,14 @@ def test_rollback_does_not_continue_on_a_recreated_cluster(etcd: Etcd, s3: S3Ser
     restore(etcd, "first", **request, safetySnapshot=False)
     wait_restore_state(etcd, "first", "Completed")
     kubectl("create", "quota", "none", "--hard=pods=0")
-    kubectl("patch", "etcdrestore/first", "--type=merge", "-p", '{"spec": {"rollback": true}}')
-    wait_restore_state(etcd, "first", "RollingBack")
+    rollback = roll_back(etcd, "first", safetySnapshot=False)
+    wait_restore_state(etcd, rollback, "Staging")
     with suspend_operator(etcd.cluster):
         kubectl("delete", "etcd/a", "--cascade=orphan")
         kubectl("delete", "quota/none")
         etcd.apply(members=1)
         etcd.put("greeting", "after")
-        # This advances the time at which managedFields says that spec.rollback was set.
-        kubectl("patch", "etcdrestore/first", "--type=merge", "-p", '{"metadata": {"labels": {"chart": "v2"}}}')
-    assert "was deleted" in wait_restore_state(etcd, "first", "Failed")["message"]
+    assert "changed no data" in wait_restore_state(etcd, rollback, "Failed")["message"]
     etcd.wait_reconciled()
     assert etcd.read("greeting") == "after"
 

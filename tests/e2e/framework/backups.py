@@ -60,6 +60,13 @@ def restore(etcd: Etcd, name: str, **spec: Any) -> None:
     etcd.cluster.apply({**head, "metadata": {"name": name, "namespace": etcd.namespace}, "spec": spec})
 
 
+def roll_back(etcd: Etcd, earlier: str, **spec: Any) -> str:
+    """Apply the EtcdRestore that undoes an earlier one, and return its name."""
+    name = f"{earlier}-undo"
+    restore(etcd, name, clusterRef={"name": etcd.name}, **{"from": {"beforeRestore": earlier}}, **spec)
+    return name
+
+
 def wait_restore_state(etcd: Etcd, name: str, state: str) -> Manifest:
     """The EtcdRestore's status once it is in that state."""
     return etcd.wait_phase("etcdrestores", name, state, timeout=RESTORE_TIMEOUT_SECONDS)

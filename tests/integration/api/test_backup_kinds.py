@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Invalid
 from etcd_operator.core.kube.managed_fields import field_set_at
@@ -201,20 +201,59 @@ def test_source_and_target_are_immutable(
     assert_rejected(kubectl(*patch), field, message)
 
 
-def test_rollback_and_safety_snapshot_are_mutable(kubectl: Kubectl) -> None:
+@pytest.mark.parametrize("phase", [None, "Snapshotting", "Completed", "Failed", "Skipped"])
+def test_spec_of_a_finished_restore_is_immutable(kubectl: Kubectl, phase: str | None) -> None:
+    patch = ("patch", "etcdrestore", "a", "--type=merge", "--patch")
     kubectl.ok("apply", "-f", "-", stdin=restore())
-    changes = {"spec": {"rollback": True, "safetySnapshot": False}}
-    kubectl.ok("patch", "etcdrestore", "a", "--type=merge", "--patch", json.dumps(changes))
+    if phase:
+        kubectl.ok(*patch, json.dumps({"status": {"phase": phase}}), "--subresource=status")
+    kubectl.ok("apply", "-f", "-", stdin=restore())
+    kubectl.ok("label", "etcdrestore", "a", "chart=v2")
+    result = kubectl(*patch, json.dumps({"spec": {"safetySnapshot": False}}))
+    assert ("is immutable after the restore has finished" in result.stderr) == (phase in FINISHED_RESTORE_PHASES)
+    assert (result.returncode != 0) == (phase in FINISHED_RESTORE_PHASES)
 
 
-def test_managed_fields_date_a_rollback_request(kubectl: Kubectl) -> None:
+ROLLBACK = {"beforeRestore": "earlier"}
+
+
+@pytest.mark.parametrize(
+    ("extra", "message"),
+    [
+        ({}, ""),
+        ({"store": STORE}, "exactly one of"),
+        ({"revision": 7}, "cannot be combined with name, time or revision"),
+    ],
+)
+def test_rollback_has_no_other_place_or_point(kubectl: Kubectl, extra: Manifest, message: str) -> None:
+    result = kubectl("create", "--dry-run=server", "-f", "-", stdin=restore(**{"from": ROLLBACK | extra}))
+    assert (result.returncode != 0, message in result.stderr) == (bool(message), True)
+
+
+@pytest.mark.parametrize(("validation", "message"), [("strict", "beforeRestore"), ("ignore", "exactly one of")])
+@pytest.mark.parametrize(
+    "manifest",
+    [
+        _object("EtcdCluster", "a", {"bootstrap": {"from": ROLLBACK}}),
+        _object("EtcdKeyRestore", "a", {**CLUSTER_REF, "from": ROLLBACK, "keys": {"prefix": "/a"}}),
+    ],
+    ids=["bootstrap", "key restore"],
+)
+def test_only_a_restore_in_place_can_be_a_rollback(
+    kubectl: Kubectl, manifest: Manifest, validation: str, message: str
+) -> None:
+    result = kubectl("create", "--dry-run=server", f"--validate={validation}", "-f", "-", stdin=manifest)
+    assert (result.returncode != 0, message in result.stderr) == (True, True)
+
+
+def test_managed_fields_date_a_change(kubectl: Kubectl) -> None:
     kubectl.ok("apply", "--server-side", "-f", "-", stdin=restore())
-    patch = ("--type=merge", "--patch", json.dumps({"spec": {"rollback": True}}))
+    patch = ("--type=merge", "--patch", json.dumps({"spec": {"safetySnapshot": False}}))
     output = kubectl.ok("patch", "etcdrestore", "a", *patch, "-o", "json", "--show-managed-fields")
     metadata = EtcdRestore.model_validate_json(output).metadata
     assert metadata.creation_timestamp
     tomorrow = metadata.creation_timestamp + timedelta(days=1)
-    assert metadata.creation_timestamp <= field_set_at(metadata, "spec", "rollback", now=tomorrow) < tomorrow
+    assert metadata.creation_timestamp <= field_set_at(metadata, "spec", "safetySnapshot", now=tomorrow) < tomorrow
     assert field_set_at(metadata, "spec", "decryption", now=tomorrow) == tomorrow
 
 

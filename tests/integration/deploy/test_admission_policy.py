@@ -484,7 +484,7 @@ async def test_annotation_of_a_migration_cannot_be_removed(
         ("EtcdBackup", {"metadata": {"annotations": {OWNS_STORED_BACKUP: "1"}}}),
         ("EtcdBackup", {"metadata": {"labels": {SCHEDULE_LABEL: "short-retention"}}}),
         ("EtcdBackupSchedule", {"spec": {"retention": {"keepLast": 1}}}),
-        ("EtcdRestore", {"spec": {"rollback": True}}),
+        ("EtcdRestore", {"spec": {"safetySnapshot": False}}),
         ("EtcdKeyRestore", {"spec": {"confirm": "0123456789ab"}}),
         ("ApiServerBinding", {"spec": {"allowDifferentData": True}}),
         ("ApiServerBinding", {"spec": {"allowHostCluster": True}}),

@@ -23,12 +23,18 @@ def cluster_with_backup(**more: object) -> World:
     return world
 
 
+def restore_state(world: World) -> str | None:
+    """Return the phase in the cluster's status, or "RolledBack" for a completed rollback."""
+    phase: str | None = world.restore.get("phase")
+    return "RolledBack" if phase == "Completed" and world.restore.get("rollback") else phase
+
+
 def run_until_restore_state(world: World, *states: str) -> None:
     for _ in range(80):
-        if world.restore.get("phase") in states:
+        if restore_state(world) in states:
             return
         world.reconcile()
-        if world.restore.get("phase") not in states:
+        if restore_state(world) not in states:
             world.tick()
     raise AssertionError(f"the expected state was not reached: {world.restore}")
 
@@ -49,7 +55,7 @@ def directories(world: World) -> list[int]:
 
 def assert_restore_result(world: World, state: str, *, has: set[str], lacks: set[str] | None = None) -> None:
     """Assert the restore state, and which writes the cluster has and lacks."""
-    assert world.restore["phase"] == state, world.restore
+    assert restore_state(world) == state, world.restore
     assert has <= world.acknowledged
     assert not (lacks or set()) & world.acknowledged
 

@@ -192,9 +192,10 @@ class World:
         self, name: str, backup: str = "", *, rollback: bool = False, for_migration: bool = False
     ) -> None:
         """Request a restore or its rollback, replacing any earlier request."""
-        store = {"s3": {"bucket": "b"}}
-        location = {} if rollback else {"location": {"store": store, "name": backup}}
-        text = json.dumps({"id": name, "rollback": rollback, "forMigration": for_migration, **location})
+        request: Manifest = {"id": name, "location": {"store": {"s3": {"bucket": "b"}}, "name": backup}}
+        if rollback:
+            request = {"id": f"undo-{name}", "beforeRestore": name}
+        text = json.dumps({**request, "forMigration": for_migration})
         self.edit("EtcdCluster", "a", {"metadata": {"annotations": {RESTORE_ANNOTATION: text}}})
 
     def withdraw_restore(self) -> None:
@@ -637,7 +638,7 @@ class World:
         ready = [pod for pod in self._pods_without_proxies() if not is_terminating(pod)]
         if not len(ready) == status.get("readyMembers") == self.size:
             return f"{len(ready)} pods, {status.get('readyMembers')} ready, of {self.size}"
-        if self.restore.get("phase") not in (None, "Completed", "Failed", "RolledBack", "Skipped"):
+        if self.restore.get("phase") not in (None, "Completed", "Failed", "Skipped"):
             return f"a restore does not end: {self.restore}"
         if problem := self._member_problem():
             return problem

@@ -61,7 +61,7 @@ def test_completion(line: str, expected: list[str]) -> None:
         "--prefix=/t --from-file=f",
         "--prefix=/t --latest --no-safety-snapshot",
         "--prefix= --latest",
-        "--rollback --expires-after=2h",
+        "--rollback --identity-secret=key",
     ],
 )
 def test_contradictory_source_is_a_usage_error(flags: str) -> None:

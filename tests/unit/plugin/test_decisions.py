@@ -80,9 +80,7 @@ def test_explicit_endpoints_replace_the_default() -> None:
 
 
 def test_rollback_confirmation_includes_the_writes_before_the_restore_completed() -> None:
-    completed = restore("Completed")
-    status = completed.status.model_copy(update={"completed_at": NOW - timedelta(seconds=60)})
-    lines = consequences.of_rollback(completed.model_copy(update={"status": status}), NOW, safety_snapshot=True)
+    lines = consequences.of_rollback("back", NOW - timedelta(seconds=60), NOW, safety_snapshot=True)
     assert (
         "All writes to the restored data are lost. Clients could use it from shortly before "
         "2030-01-01 11:59:00 UTC (60s ago)."
@@ -170,17 +168,10 @@ def test_new_quorum_loss_ends_the_wait_only_if_the_recovery_never_ran() -> None:
         progress.recovery_progress(lost_at, cluster(**lost_quorum_status()))
 
 
-@pytest.mark.parametrize("phase", ["Failed", "Skipped", "Canceled", "RolledBack"])
+@pytest.mark.parametrize("phase", ["Failed", "Skipped"])
 def test_restore_that_ends_without_the_backup_is_a_failure(phase: str) -> None:
     with pytest.raises(progress.OperationError):
         progress.restore_progress(restore(phase))
-
-
-@pytest.mark.parametrize("phase", ["Completed", "Failed"])
-def test_rollback_ignores_the_outcome_of_its_restore(phase: str) -> None:
-    assert not progress.rollback_progress(restore(phase)).done
-    with pytest.raises(progress.OperationError):
-        progress.rollback_progress(restore(phase, "CannotRollBack"))
 
 
 def test_hibernation_wait_ends_when_the_pods_are_gone_or_the_request_is_refused() -> None:

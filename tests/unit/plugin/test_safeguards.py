@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -58,28 +59,45 @@ def test_in_memory_cluster_is_not_restored_in_place(monkeypatch: pytest.MonkeyPa
         )
 
 
-@pytest.mark.parametrize(
-    "status",
-    [
-        {"phase": "Completed", "rollback": "Rejected"},
-        {"phase": "Starting", "rollback": "Rejected"},
-        {"phase": "Completed"},
-    ],
-)
-def test_only_a_rejected_rollback_is_removed_before_it_is_requested_again(
-    monkeypatch: pytest.MonkeyPatch, status: dict[str, str]
-) -> None:
-    expired = EtcdRestore.model_validate(restores.manifest(rollback=True, status=status))
-    actions: list[object] = []
-    monkeypatch.setattr(objects, "get", lambda *_: restores.cluster(state="Completed"))
-    monkeypatch.setattr(objects, "list_for", lambda _, kind, __: [expired] if kind is EtcdRestore else [])
+def rollback_spec(
+    monkeypatch: pytest.MonkeyPatch, *existing: EtcdRestore | EtcdKeyRestore, name: str | None = None, **last: Any
+) -> object:
+    """Return the spec that `restore --rollback` creates. `last` overrides fields of the cluster's last restore."""
+    progress = {"id": restores.REQUEST_ID, "phase": "Completed", "message": "", "since": restores.NOW, "clusterID": "c"}
+    created = []
+    monkeypatch.setattr(objects, "get", lambda *_: cluster(restore=progress | last))
+    monkeypatch.setattr(objects, "list_for", lambda _, kind, __: [item for item in existing if isinstance(item, kind)])
     monkeypatch.setattr(changes, "confirm", lambda *_: None)
-    monkeypatch.setattr(changes, "patch", lambda _, __, change, **___: actions.append(change["spec"]))
-    monkeypatch.setattr(changes, "wait", lambda *_, **__: actions.append("wait"))
+    monkeypatch.setattr(changes, "create", lambda _, manifest, **__: created.append(manifest["spec"]))
     monkeypatch.setattr(changes, "finish", lambda *_, **__: None)
-    roll_back(KUBECTL, "a", INTERACTIVE, restore_name=None, safety_snapshot=True)
-    removal = [{"rollback": False}, "wait"] if "rollback" in status else []
-    assert actions == [*removal, {"rollback": True, "safetySnapshot": True}]
+    roll_back(KUBECTL, "a", INTERACTIVE, undone=name, expires_after=None, safety_snapshot=True)
+    return created[0]
+
+
+ROLLBACK_SPEC = {"clusterRef": {"name": "a"}, "from": {"beforeRestore": "back"}, "safetySnapshot": True}
+
+
+@pytest.mark.parametrize("phase", ["Completed", "Starting", "Failed", None], ids=str)
+def test_last_restore_is_rolled_back_even_if_it_was_deleted(monkeypatch: pytest.MonkeyPatch, phase: str | None) -> None:
+    existing = [EtcdRestore.model_validate(restores.manifest(status={"phase": phase}))] if phase else []
+    assert rollback_spec(monkeypatch, *existing, phase=phase or "Completed") == ROLLBACK_SPEC
+
+
+def test_repeated_command_does_not_undo_its_own_rollback(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(CommandError, match="To undo it, add --name back"):
+        rollback_spec(monkeypatch, rollback=True)
+    assert rollback_spec(monkeypatch, rollback=True, name="back") == ROLLBACK_SPEC
+
+
+def test_restore_that_has_not_switched_is_not_rolled_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    running = EtcdRestore.model_validate(restores.manifest(status={"phase": "Staging"}))
+    with pytest.raises(CommandError, match="back has not finished"):
+        rollback_spec(monkeypatch, running, phase="Staging", clusterID=None)
+
+
+def test_initial_data_is_not_rolled_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(CommandError, match="no restore that can be rolled back"):
+        rollback_spec(monkeypatch, id="bootstrap")
 
 
 @pytest.mark.parametrize(
@@ -95,14 +113,8 @@ def test_rollback_after_a_later_restore_of_one_prefix_needs_a_name(
     spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "b"}}, "keys": {"prefix": "/t"}}
     metadata = {"name": "tenant", "creationTimestamp": f"{prefix_restored_at}T00:00:00Z"}
     key_restore = EtcdKeyRestore.model_validate({"metadata": metadata, "spec": spec, "status": {"safetySnapshot": "s"}})
-    monkeypatch.setattr(objects, "get", lambda *_: restores.cluster(state="Completed"))
-    monkeypatch.setattr(objects, "list_for", lambda _, kind, __: [restore if kind is EtcdRestore else key_restore])
-    for function in ("confirm", "patch", "finish"):
-        monkeypatch.setattr(changes, function, lambda *_, **__: None)
     with pytest.raises(CommandError, match="--prefix /t --from s") if is_refused else nullcontext():
-        roll_back(
-            KUBECTL, "a", INTERACTIVE, restore_name=restore.metadata.name if is_named else None, safety_snapshot=True
-        )
+        rollback_spec(monkeypatch, restore, key_restore, name="back" if is_named else None)
 
 
 @pytest.mark.parametrize(

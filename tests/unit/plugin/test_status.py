@@ -155,22 +155,12 @@ def test_quorum_loss_suggests_the_safest_command_first(last_member: str, medium:
 
 
 @pytest.mark.parametrize(
-    ("phase", "rollback", "is_shown"),
-    [
-        ("Snapshotting", False, True),
-        (None, False, True),
-        ("Completed", True, True),
-        ("Completed", False, False),
-        ("Failed", False, False),
-        ("Canceled", True, False),
-    ],
+    ("phase", "is_shown"), [("Snapshotting", True), (None, True), ("Completed", False), ("Failed", False)]
 )
-def test_waiting_restore_is_shown_instead_of_suggesting_another(
-    phase: str | None, rollback: bool, is_shown: bool
-) -> None:
+def test_waiting_restore_is_shown_instead_of_suggesting_another(phase: str | None, is_shown: bool) -> None:
     not_ready = condition("Ready", "Snapshotting")
     status = {"phase": phase, "message": "The snapshot hangs.", "conditions": [not_ready]} if phase else {}
-    restore = EtcdRestore.model_validate(restores.manifest(status=status, rollback=rollback))
+    restore = EtcdRestore.model_validate(restores.manifest(status=status))
     text = show(cluster=cluster(**lost_quorum_status("DataMissing")), restores=[restore])
     assert ("The snapshot hangs." in text) == (is_shown and phase is not None)
     assert (f"describe etcdrestore {restore.metadata.name}" in text) == is_shown

@@ -57,7 +57,7 @@ def test_objects_follow_the_clusters_settings_without_belonging_to_it() -> None:
         ("Completed", False, None, True),
         ("Failed", False, None, True),
         ("Staging", False, None, False),
-        ("Canceled", False, None, False),
+        ("Pending", False, None, False),
         ("Completed", True, None, False),
         ("Failed", False, "r-before", False),
     ],

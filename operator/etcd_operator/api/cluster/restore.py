@@ -21,6 +21,8 @@ from etcd_operator.api.store import BackupLocation
 
 #: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
 RESTORE_ANNOTATION = "externaletcd.io/restore"
+#: The request ID that represents `spec.bootstrap.from`.
+BOOTSTRAP_REQUEST_ID = "bootstrap"
 
 
 class RestoreRequest(ApiModel):
@@ -32,10 +34,10 @@ class RestoreRequest(ApiModel):
     """Location of the backup. Not needed for a rollback."""
     decryption: Decryption | None = None
     """Private keys for an encrypted backup."""
-    rollback: bool = False
-    """Return to the data from before the cutover of restore `id`. Only the latest restore can be rolled back."""
+    before_restore: str | None = None
+    """For a rollback, the name of the EtcdRestore whose previous data returns. It must be the last restore."""
     for_migration: bool = False
-    """Restore an exact copy for a migration. Not needed for a rollback.
+    """Restore an exact copy for a migration, or roll that copy back.
 
     The copy keeps the source's revisions, history and fence. The EtcdCluster must have that fence before the restore.
     A rollback returns to the previous data and lifts the fence. It is refused once the copy has accepted writes.
@@ -70,10 +72,8 @@ class RestoreRequest(ApiModel):
             return None
 
 
-RestorePhase = Literal["Staging", "Stopping", "Starting", "Completed", "Failed", "RollingBack", "RolledBack", "Skipped"]
-#: The value of `RestoreProgress.reason` that distinguishes a failed rollback from a failure of its restore.
-ROLLBACK_FAILED = "RollbackFailed"
-#: The value of `RestoreProgress.reason` for a request that failed or was canceled earlier, and does not run again.
+RestorePhase = Literal["Staging", "Stopping", "Starting", "Completed", "Failed", "Skipped"]
+#: The value of `RestoreProgress.reason` for a request that failed earlier, and does not run again.
 RESTORE_ABANDONED = "RestoreAbandoned"
 
 
@@ -87,11 +87,11 @@ class RestoreProgress(ApiModel):
 
     Staging: the backup is being written next to the current data while the members keep serving. Stopping: all members
     are stopping. Starting: the restored cluster is starting and being checked. Completed: it serves the restored data.
-    Failed: the message gives the cause and says which data is served. RollingBack, RolledBack: the cluster is returning
-    or has returned to its previous data. Skipped: the cluster started empty (spec.bootstrap.startEmptyIfNoBackup).
+    Failed: the message gives the cause and says which data is served. Skipped: the cluster started empty
+    (spec.bootstrap.startEmptyIfNoBackup).
     """
     reason: ShortText | None = None
-    """Machine-readable cause of the Failed phase, such as BackupDamaged, DecryptionKeyMissing or RollbackFailed.
+    """Machine-readable cause of the Failed phase, such as BackupDamaged or DecryptionKeyMissing.
 
     RestoreFailed is used if there is no more specific reason.
     """
@@ -105,6 +105,8 @@ class RestoreProgress(ApiModel):
     """Problem that prevents staging of the backup, if any. The operator retries unless the phase is Failed."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd cluster ID of the restored cluster. Set after the members switch to the restored data."""
+    rollback: bool | None = None
+    """Whether the restored data is that from before an earlier restore. Set after the members switch to it."""
     revision: int | None = None
     """Starting revision of the restored data. It is higher than any revision that clients of this cluster have seen.
 

@@ -271,8 +271,8 @@ class EtcdClusterStatus(ResourceStatus):
     restore_history: Annotated[tuple[ShortText, ...], Truncated(4096), Field(json_schema_extra=ATOMIC)] | None = None
     """Finished restore requests and former etcd cluster IDs. A recreated EtcdRestore that is listed here is skipped.
 
-    ID: the members switched to the data of this request. ID/rollback: the request was rolled back. ID/abandoned: the
-    request failed or was canceled before it changed any data. ID/replaced: the cluster had this etcd cluster ID before.
+    ID: the members switched to the data of this request. ID/abandoned: the request failed before it changed any data.
+    ID/replaced: the cluster had this etcd cluster ID before.
     ID.REVISION/source: a backup of that cluster was restored. TIMELINE.ID.TIME/timeline: a copy of the volumes
     started a new timeline. The list is also stored on the members' PersistentVolumeClaims.
     """

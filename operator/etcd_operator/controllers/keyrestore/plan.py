@@ -234,8 +234,10 @@ def _ensure_safety_snapshot(observed: Observation) -> KeyRestorePlan | None:
         return _fail(observed, RestoreReason.SNAPSHOT_FAILED, "The safety snapshot was deleted.")
     message = f"Backing up the current data to EtcdBackup {name}."
     if snapshot is None:
-        recipients = snapshot_recipients(observed.schedule_recipients, restore.status.source, observed.identity)
-        manifest = build_safety_snapshot(name, restore, restore.status.source, recipients)
+        recipients = snapshot_recipients(
+            observed.schedule_recipients, restore.status.source.recipients, observed.identity
+        )
+        manifest = build_safety_snapshot(name, restore, restore.status.source.location.store, recipients)
         return _progress("Snapshotting", message, Create(manifest=manifest, may_exist=True))
     if snapshot.status.phase not in ("Completed", "Failed"):
         return _progress("Snapshotting", sentences(message, snapshot.status.message))

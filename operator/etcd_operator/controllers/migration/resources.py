@@ -13,7 +13,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import MIGRATION_LABEL, Attempt, EtcdMigration, SourceStatus
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import EtcdRestoreSpec
-from etcd_operator.api.source import Source
+from etcd_operator.api.source import InPlaceSource
 from etcd_operator.api.store import Store, VolumeStore
 from etcd_operator.core.backup.store_access import AGENT_USER, secret_files, store_access
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
@@ -108,12 +108,12 @@ def target_connection(member_urls: tuple[str, ...]) -> Connection:
     return Connection(endpoints=member_urls, tls_folder=TARGET_TLS_PATH if uses_tls else "")
 
 
-def restore_spec(migration: EtcdMigration, attempt: Attempt) -> EtcdRestoreSpec:
-    """Return the spec of the EtcdRestore that loads an attempt's snapshot."""
+def restore_spec(migration: EtcdMigration, attempt: Attempt, *, rollback: bool = False) -> EtcdRestoreSpec:
+    """Return the spec of the EtcdRestore that loads an attempt's snapshot, or of its rollback. Both have one name."""
     name = attempt_name(migration, attempt)
     return EtcdRestoreSpec(
         cluster_ref=LocalObjectReference(name=migration.spec.cluster_ref.name),
-        from_=Source(store=_store(name), name=name),
+        from_=InPlaceSource(before_restore=name) if rollback else InPlaceSource(store=_store(name), name=name),
         safety_snapshot=False,
     )
 
@@ -216,8 +216,8 @@ class Builder:
         spec = policy_spec(selector, ingress=ingress, egress=egress)
         return self._manifest("networking.k8s.io/v1", "NetworkPolicy", policy_name(self.migration), spec)
 
-    def restore(self, attempt: Attempt) -> Manifest:
-        spec = as_json(restore_spec(self.migration, attempt))
+    def restore(self, attempt: Attempt, *, rollback: bool = False) -> Manifest:
+        spec = as_json(restore_spec(self.migration, attempt, rollback=rollback))
         return self._manifest(API_VERSION, "EtcdRestore", attempt_name(self.migration, attempt), spec)
 
     def binding(self, instructions: BindingMigration) -> Manifest:

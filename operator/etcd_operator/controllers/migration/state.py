@@ -6,12 +6,11 @@ from datetime import datetime
 
 from etcd_operator.api.base import MIGRATION_UID, Condition, ObjectMeta
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding
-from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreProgress
+from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import Attempt, EtcdMigration, EtcdMigrationStatus, SourceStatus
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.migration.resources import Builder, attempt_name, restore_spec
-from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.confirmation import Unconfirmed, is_issued_for, new_confirmation_id
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import Alarm, Endpoint, hex_id
@@ -199,17 +198,21 @@ class Observation:
         """Whether the target answered, and has this attempt's fence."""
         return self.target is not None and self.fence in self.target.alarms
 
-    @property
-    def request_id(self) -> str:
-        """The ID under which the target reports this attempt's restore, even if the EtcdRestore was deleted."""
+    def request_id(self, *, rollback: bool = False) -> str:
+        """Return the target's ID for this attempt's restore or its rollback, even if the EtcdRestore was deleted."""
         metadata = ObjectMeta(name=attempt_name(self.migration, self.attempt))
-        return EtcdRestore(metadata=metadata, spec=restore_spec(self.migration, self.attempt)).request_id
+        spec = restore_spec(self.migration, self.attempt, rollback=rollback)
+        return EtcdRestore(metadata=metadata, spec=spec).request_id
+
+    def is_own_request(self, request_id: str) -> bool:
+        """Whether the ID is that of this attempt's restore or of its rollback."""
+        return request_id in (self.request_id(), self.request_id(rollback=True))
 
     @property
     def progress(self) -> RestoreProgress | None:
         """The target's report about this attempt's restore or its rollback."""
         progress = self.cluster.status.restore if self.cluster else None
-        return progress if progress and progress.id == self.request_id else None
+        return progress if progress and self.is_own_request(progress.id) else None
 
     @property
     def has_loaded_copy(self) -> bool:
@@ -223,7 +226,7 @@ class Observation:
 
     def _is_in_history(self, *, rollback: bool) -> bool:
         history = self.cluster.status.restore_history if self.cluster else None
-        return request_key(self.request_id, rollback=rollback) in (history or ())
+        return self.request_id(rollback=rollback) in (history or ())
 
     @property
     def copy_cluster_id(self) -> str | None:
@@ -231,7 +234,7 @@ class Observation:
         if self.status.verification:
             return self.status.verification.cluster_id
         progress = self.progress
-        if progress is None or self.has_rolled_back or progress.reason == ROLLBACK_FAILED:
+        if progress is None or self.has_rolled_back or progress.id != self.request_id():
             return None
         return progress.cluster_id if progress.phase in ("Starting", "Completed", "Failed") else None
 

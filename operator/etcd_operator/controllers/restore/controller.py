@@ -42,8 +42,8 @@ class EtcdRestoreController(BaseController[Memory]):
         try:
             await Executor.of(self._context, memory, raw).execute(plan.steps)
         except RejectedError as rejected:
-            if observed.has_ended or observed.restore.status.rollback == "Rejected":
-                raise  # A final status does not change, and neither does a rejection.
+            if observed.has_ended:
+                raise  # A final status does not change.
             plan = Plan(problem=rejected.problem)
         if observed.has_ended:
             if not memory.terminating and not observed.is_failure_unrecorded:
@@ -73,5 +73,6 @@ def _dependency_keys(key: Key, observed: Observation) -> frozenset[Key]:
     names = [("EtcdCluster", observed.cluster_name), ("EtcdBackup", observed.snapshot_name)]
     names += [("EtcdBackup", source.backup_ref.name)] if source.backup_ref else []
     names += [("EtcdBackupSchedule", source.schedule_ref.name)] if source.schedule_ref else []
+    names += [("EtcdRestore", source.before_restore)] if source.before_restore else []
     names += [("EtcdBackupSchedule", name) for name in observed.schedules]
     return frozenset(Key(kind, key.namespace, name) for kind, name in names)

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -30,6 +30,7 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 _UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backup is selected yet.", transient=True)
+_NEVER = datetime.min.replace(tzinfo=UTC)
 
 
 def is_finalized(restore: EtcdRestore) -> bool:
@@ -67,22 +68,22 @@ async def _with_dependencies(kube: Kube, runs: StoreRunReader, observed: Observa
     namespace = restore.metadata.namespace
     cluster = await kube.get(ETCDCLUSTERS, namespace, observed.cluster_name)
     observed = replace(observed, cluster=EtcdCluster.model_validate(cluster) if cluster else None)
-    if observed.cluster and not restore.status.source and not observed.has_ended:
+    if observed.cluster and not (restore.status.source or observed.undone_restore or observed.has_ended):
         source, search = await resolve_restore_source(
             runs, restore, observed.cluster, now, only_if_empty=observed.needs_empty_cluster
         )
         observed = replace(observed, source=source, search=search)
-    if restore.spec.rollback or not (observed.request or observed.progress):
+    if not (observed.request or observed.progress):
         observed = replace(observed, identity=await read_identity(kube, namespace, restore.spec.decryption))
     if cluster is None:
         return observed
     if selected := restore.status.source:
         failure = staging_failure(observed.progress, selected)
         observed = replace(observed, damage_marks=await find_damage_marks(kube, restore, selected, failure, now))
-    if observed.request and not restore.spec.rollback:
+    if observed.undone_restore and (observed.progress is None or observed.progress.phase == "Failed"):
+        observed = replace(observed, backups=await _list_completed_backups(kube, namespace, observed.cluster_name))
+    if observed.request:
         return observed  # From here on, only the EtcdCluster matters.
-    if restore.spec.rollback and (earlier := restore.status.safety_snapshot):
-        observed = replace(observed, earlier_snapshot=await _read_backup(kube, namespace, earlier))
     snapshot = await _read_backup(kube, namespace, observed.snapshot_name)
     observed = replace(observed, schedules=await find_schedules(kube, namespace, observed.cluster_name))
     return replace(observed, snapshot=snapshot, blocking_restore=await _find_blocking_restore(kube, observed))
@@ -93,6 +94,15 @@ async def _read_backup(kube: Kube, namespace: str, name: str) -> EtcdBackup | No
     return EtcdBackup.model_validate(backup) if backup else None
 
 
+async def _list_completed_backups(kube: Kube, namespace: str, cluster: str) -> tuple[EtcdBackup, ...]:
+    def if_completed(manifest: Manifest) -> EtcdBackup | None:
+        backup = EtcdBackup.model_validate(manifest)
+        return backup if backup.spec.cluster_ref.name == cluster and backup.status.phase == "Completed" else None
+
+    backups = await kube.scan(ETCDBACKUPS, namespace, if_completed)
+    return tuple(sorted(backups, key=lambda backup: backup.status.started_at or _NEVER, reverse=True))
+
+
 async def _find_blocking_restore(kube: Kube, observed: Observation) -> str:
     """Describe the other restore that the EtcdCluster is processing, or return "" if there is none."""
     assert observed.cluster is not None
@@ -101,6 +111,4 @@ async def _find_blocking_restore(kube: Kube, observed: Observation) -> str:
         return ""
     manifests = await kube.list(ETCDRESTORES, observed.restore.metadata.namespace)
     restores = map(EtcdRestore.model_validate, manifests)
-    return describe_blocking_restore(
-        observed.cluster, other_ids, {restore.request_id: restore.metadata.name for restore in restores}
-    )
+    return describe_blocking_restore(observed, other_ids, {restore.request_id: restore for restore in restores})

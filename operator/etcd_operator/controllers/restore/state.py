@@ -1,6 +1,6 @@
 """The observed state of an EtcdRestore, which is the only input to its rules and status.
 
-The request is the annotation with which an EtcdRestore asks the EtcdCluster to restore or roll back.
+The request is the annotation with which an EtcdRestore asks the EtcdCluster to restore.
 """
 
 import hashlib
@@ -11,21 +11,20 @@ from datetime import datetime, timedelta
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import RestoreProgress, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestore, RestoreSource, restore_name_of
 from etcd_operator.api.schedule import EtcdBackupScheduleSpec
 from etcd_operator.api.units import Duration
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.restorable import STALLED_BACKUP_REASONS, lifetime_of
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.kube.conditions import find_condition
-from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import FINISHED_REQUEST, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import SetStatus
 
-#: After this time in the phase Staging or RollingBack, the status says where to look for a delay.
+#: After this time in the phase Staging, the status says where to look for a delay.
 SLOW_STAGING_THRESHOLD = timedelta(minutes=10)
 
 
@@ -38,16 +37,16 @@ class Observation:
     at: datetime
     #: The EtcdCluster named by clusterRef. None if it does not exist.
     cluster: EtcdCluster | None
-    #: The backup to restore, or why it is unavailable.
+    #: The backup to restore, or why it is unavailable. A rollback selects none.
     source: RestoreSource | Problem
     #: The pod that selects the data, until its result is recorded.
     search: StoreRun | None = None
     #: Such pods that are no longer needed.
     obsolete_pods: tuple[Pod, ...] = ()
-    #: The safety snapshot, which is a backup of the data that the restore or rollback in the spec replaces.
+    #: The safety snapshot, which is a backup of the data that the restore replaces.
     snapshot: EtcdBackup | None = None
-    #: During a rollback, the safety snapshot of the restore.
-    earlier_snapshot: EtcdBackup | None = None
+    #: For a rollback that has not started or has failed, the cluster's completed EtcdBackups, newest first.
+    backups: tuple[EtcdBackup, ...] = ()
     #: The step for the source EtcdBackup, if this restore found its data damaged or missing.
     damage_marks: tuple[SetStatus, ...] = ()
     #: Description of another restore that the EtcdCluster is processing. Empty if there is none.
@@ -66,6 +65,11 @@ class Observation:
     def cluster_name(self) -> str:
         """The name of the target EtcdCluster, which may not exist."""
         return self.restore.spec.cluster_ref.name
+
+    @property
+    def undone_restore(self) -> str | None:
+        """The name of the EtcdRestore that this one rolls back, or None if it restores a backup."""
+        return self.restore.spec.from_.before_restore
 
     @property
     def request(self) -> RestoreRequest | None:
@@ -87,33 +91,9 @@ class Observation:
     @property
     def awaits_submission(self) -> bool:
         """Whether the user asks for a restore that the EtcdCluster has not received. A migration decides by itself."""
-        spec = self.restore.spec
-        if spec.rollback or self.restore.is_for_migration or self.restore.status.completed_at:
+        if self.restore.is_for_migration or self.restore.status.completed_at:
             return False
         return self.request is None and self.progress is None and self.id not in self.history
-
-    @property
-    def awaits_rollback_submission(self) -> bool:
-        """Whether the user asks to undo a restore that has switched or ended, and the EtcdCluster lacks that request.
-
-        A migration decides by itself, and its rollback must wait for the cluster.
-        """
-        status = self.restore.status
-        if not self.restore.spec.rollback or self.restore.is_for_migration:
-            return False
-        if status.phase == "RollingBack" or (self.request and self.request.rollback):
-            return False
-        has_switched = self.progress is not None and self.progress.cluster_id is not None
-        return has_switched or status.completed_at is not None or status.phase == "Failed"
-
-    @property
-    def can_roll_back(self) -> bool:
-        """Whether a rollback could replace data. Otherwise the EtcdCluster rejects it, or only cancels the restore."""
-        last = self.cluster.status.restore if self.cluster else None
-        is_superseded = last is not None and last.id != self.id and last.cluster_id is not None
-        is_expired = self.expires_at is not None and self.expires_at <= self.at
-        is_undone = request_key(self.id, rollback=True) in self.history
-        return self.id in self.history and not (is_superseded or is_expired or is_undone)
 
     @property
     def requested_cluster_id(self) -> str | None:
@@ -149,31 +129,18 @@ class Observation:
 
     @property
     def requested_at(self) -> datetime:
-        """When the user asked for the restore or rollback in the spec, on the API server's clock."""
-        metadata = self.restore.metadata
-        if self.restore.spec.rollback:
-            return field_set_at(metadata, "spec", "rollback", now=self.at)
-        return metadata.creation_timestamp or self.at
-
-    @property
-    def is_request_new(self) -> bool:
-        """Whether the status does not show the restore or rollback in the spec yet."""
-        if self.restore.spec.rollback:
-            return self.restore.status.observed_generation != self.restore.metadata.generation
-        return self.restore.status.phase is None
+        """When the user asked for the restore, on the API server's clock."""
+        return self.restore.metadata.creation_timestamp or self.at
 
     @property
     def expires_at(self) -> datetime | None:
-        """When the restore or rollback in the spec expires, on the API server's clock. None for a migration."""
-        if self.restore.is_for_migration:
-            return None
-        recorded = self.restore.status.expires_at if self.restore.spec.rollback else None
-        return recorded or self.requested_at + self.lifetime.as_timedelta()
+        """When the restore expires, on the API server's clock. None for a migration."""
+        return None if self.restore.is_for_migration else self.requested_at + self.lifetime.as_timedelta()
 
     @property
     def seconds_until_expiry(self) -> float | None:
         """How long the request can still be submitted, or 0 if it has expired. None unless it awaits submission."""
-        if not (self.awaits_submission or self.awaits_rollback_submission) or self.expires_at is None:
+        if not self.awaits_submission or self.expires_at is None:
             return None
         return max((self.expires_at - self.at).total_seconds(), 0)
 
@@ -181,7 +148,7 @@ class Observation:
     def seconds_until_staging_is_slow(self) -> float | None:
         """How long the volumes may still be staged without comment, or 0 after that. None unless they are staged."""
         progress = self.progress
-        if progress is None or progress.phase not in ("Staging", "RollingBack") or progress.cluster_id:
+        if progress is None or progress.phase != "Staging":
             return None
         return max((progress.since + SLOW_STAGING_THRESHOLD - self.at).total_seconds(), 0)
 
@@ -193,8 +160,7 @@ class Observation:
     @property
     def is_failure_unrecorded(self) -> bool:
         """Whether the restore failed before its submission, and the EtcdCluster's history does not show that yet."""
-        spec = self.restore.spec
-        if self.restore.status.phase != "Failed" or self.restore.is_for_migration or spec.rollback:
+        if self.restore.status.phase != "Failed" or self.restore.is_for_migration:
             return False
         if is_marked_finished(self.restore) or self.restore.metadata.deletion_timestamp:
             return False
@@ -207,11 +173,8 @@ class Observation:
         """The safety snapshot's name. It depends on the cluster ID, because another restore may run first.
 
         It also depends on `spec.decryption`, so that adding the field replaces a snapshot that failed without it.
-        For a rollback, the expiry replaces the cluster ID. Each request then has its own snapshot.
         """
         occasion = self.cluster.status.cluster_id if self.cluster else ""
-        if self.restore.spec.rollback and self.expires_at:
-            occasion = str(int(self.expires_at.timestamp()))
         suffix = "/encrypted" if self.restore.spec.decryption else ""
         digest = hashlib.sha256(f"{self.restore.metadata.uid}/{occasion}{suffix}".encode()).hexdigest()[:5]
         return f"{self.restore.metadata.name}-before-{digest}"
@@ -240,23 +203,29 @@ def other_restore_ids(cluster: EtcdCluster, own_id: str) -> tuple[str, ...]:
     request, progress = read_restore_request(cluster), cluster.status.restore
     # A restore whose request was withdrawn blocks others only until its cutover. After that, it would block them
     # forever if the restored cluster never reached a quorum.
-    in_progress = progress is not None and progress.phase in ("Stopping", "RollingBack") and progress.cluster_id is None
+    in_progress = progress is not None and progress.phase == "Stopping"
     request_ids = (request.id if request else "", progress.id if progress and in_progress else "")
     return tuple(request_id for request_id in dict.fromkeys(request_ids) if request_id and request_id != own_id)
 
 
-def describe_blocking_restore(cluster: EtcdCluster, other_ids: tuple[str, ...], names: Mapping[str, str]) -> str:
+def describe_blocking_restore(
+    observed: Observation, other_ids: tuple[str, ...], restores: Mapping[str, EtcdRestore]
+) -> str:
     """Describe the restore that must finish first, or return "" if there is none.
 
-    `names` maps request IDs to the names of existing EtcdRestores. An EtcdRestore blocks others until it has reported
-    its outcome and withdrawn its request, because a later restore would overwrite that outcome. A request without an
-    EtcdRestore blocks others until it finishes.
+    `restores` has the existing EtcdRestores by request ID. An EtcdRestore blocks others until it has reported its
+    outcome and withdrawn its request, because a later restore would overwrite that outcome. A request without an
+    EtcdRestore blocks others until it finishes. Neither blocks its own rollback once it has reported the switch,
+    because the restored data may never start.
     """
-    request, progress = read_restore_request(cluster), cluster.status.restore
+    progress = observed.cluster.status.restore if observed.cluster else None
     for other_id in other_ids:
-        if other_id in names:
-            return f"EtcdRestore {names[other_id]}"
-        terminal_states = ("RolledBack", "Failed") if request and request.rollback else FINISHED_RESTORE_PHASES
-        if not (progress and progress.id == other_id and progress.phase in terminal_states):
+        is_undone = restore_name_of(other_id) == observed.undone_restore and not observed.has_ended
+        if other := restores.get(other_id):
+            if not is_undone or other.status.phase != "Starting" or other.is_for_migration:
+                return f"EtcdRestore {other.metadata.name}"
+            continue
+        phase = progress.phase if progress and progress.id == other_id else None
+        if phase not in FINISHED_RESTORE_PHASES and not (is_undone and phase == "Starting"):
             return f"request {other_id}"
     return ""

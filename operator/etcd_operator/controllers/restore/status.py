@@ -1,10 +1,8 @@
 """Computes the status of an EtcdRestore from one observation and the problem that blocks it, if any."""
 
-from datetime import datetime
-
 from etcd_operator.api.base import Condition
-from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, EtcdRestoreStatus, RestoreSource
+from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, SAFETY_SNAPSHOT_LABEL, EtcdRestoreStatus, RestoreSource
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.core.backup.reasons import RestoreReason
@@ -15,7 +13,6 @@ from etcd_operator.core.problem import Problem, sentences
 #: Reasons that imply a specific phase. Other problems mean that the restore has not started.
 _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.SNAPSHOTTING: "Snapshotting",
-    RestoreReason.CANCELED: "Canceled",
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
@@ -24,21 +21,6 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.REFUSED: "Failed",
     RestoreReason.EXPIRED: "Failed",
     RestoreReason.ALREADY_FINISHED: "Skipped",
-    RestoreReason.ROLLBACK_SKIPPED: "Skipped",
-}
-#: Why a rollback can wait before it is submitted. The restore keeps its phase meanwhile.
-_ROLLBACK_WAITS = (
-    RestoreReason.SNAPSHOTTING,
-    RestoreReason.SNAPSHOT_FAILED,
-    RestoreReason.AVAILABILITY_UNKNOWN,
-    RestoreReason.WAITING_FOR_OTHER_RESTORE,
-    RestoreReason.REQUEST_REJECTED,
-)
-#: The value of `status.rollback`, by the reason of the problem.
-_ROLLBACK_BY_REASON: dict[str, str] = {
-    RestoreReason.CANNOT_ROLL_BACK: "Rejected",
-    RestoreReason.CLUSTER_DELETED: "Rejected",
-    RestoreReason.ROLLBACK_SKIPPED: "Skipped",
 }
 
 
@@ -47,7 +29,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
     previous = observed.restore.status
     progress = observed.progress
     snapshot = previous.safety_snapshot
-    if observed.snapshot and not observed.restore.spec.rollback:
+    if observed.snapshot:
         snapshot = observed.snapshot.metadata.name if observed.snapshot.status.phase != "Failed" else None
     if problem:
         phase = _phase_for(observed, problem)
@@ -55,7 +37,7 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         message = problem.message
         is_blocked = not problem.transient
     else:
-        phase = reason = _reported_phase(observed)
+        phase = reason = progress.phase if progress else "Pending"
         message = _progress_message(observed, snapshot)
         is_blocked = bool(progress and progress.error)
         if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
@@ -69,77 +51,32 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
         cluster=observed.cluster_name,
         cluster_id=observed.requested_cluster_id,
         for_migration=observed.restore.is_for_migration or None,
-        expires_at=_expires_at(observed, phase, reason),
+        expires_at=observed.expires_at if phase in ("Pending", "Snapshotting", "Staging", "Stopping") else None,
         backup=source.location.stored_name if source else None,
         source=source,
         safety_snapshot=snapshot,
         size=Quantity.from_bytes(source.snapshot_bytes) if source and source.snapshot_bytes else None,
         completed_at=previous.completed_at or (progress.since if progress and phase == "Completed" else None),
-        rollback=_ROLLBACK_BY_REASON.get(reason) if observed.restore.spec.rollback else None,
         conditions=_conditions(observed, phase, reason, message, is_blocked=is_blocked),
     )
 
 
-def _reported_phase(observed: Observation) -> str:
-    """Return the phase in the EtcdCluster's status, unless that still describes a rollback that it has refused."""
-    progress = observed.progress
-    if progress and progress.reason == ROLLBACK_FAILED and not progress.cluster_id:
-        return observed.restore.status.phase or "Pending"
-    if progress:
-        return progress.phase
-    # A finished restore keeps its outcome until the EtcdCluster answers the request for a rollback.
-    previous = observed.restore.status.phase
-    return previous if previous in FINISHED_RESTORE_PHASES and not observed.restore.is_for_migration else "Pending"
-
-
-def _expires_at(observed: Observation, phase: str, reason: str) -> datetime | None:
-    """Return `status.expiresAt`. A rollback keeps it until the field is unset, so that it is not renewed."""
-    if not observed.restore.spec.rollback:
-        return observed.expires_at if phase in ("Pending", "Snapshotting", "Staging", "Stopping") else None
-    if observed.expires_at and reason == RestoreReason.CANNOT_ROLL_BACK:
-        # A rejected rollback expires now. Otherwise, any later change of the spec could start it.
-        return min(observed.expires_at, observed.at)
-    return observed.expires_at if reason != RestoreReason.ROLLBACK_SKIPPED else None
-
-
 def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
-    """Update a finished restore's conditions after a spec change. `kubectl wait` ignores older generations."""
-    status = observed.restore.status
-    generation = observed.restore.metadata.generation
-    restored = find_condition(status.conditions, "Restored")
-    if status.observed_generation == generation or status.phase is None or restored is None:
-        return status
-    reason, message = restored.reason, restored.message
-    # In a finished restore, only a rollback has an expiry. The deletion of the cluster is an outcome of its own.
-    had_rollback = status.expires_at is not None or status.rollback == "Rejected" or reason in _ROLLBACK_WAITS
-    describes_rollback = had_rollback and reason != RestoreReason.CLUSTER_DELETED
-    if status.phase == "Completed":  # A rollback that was pending or rejected is no longer requested.
-        reason, message = "Completed", "The backup was restored."
-    elif status.phase == "Failed" and describes_rollback:
-        reason = "Failed"
-        message = "The restore or its rollback did not complete. Check the cluster's data."
-        if observed.progress and observed.progress.phase == "Failed":
-            message = observed.progress.message
-    elif status.phase == "Skipped" and describes_rollback:
-        reason, message = RestoreReason.ALREADY_FINISHED, "This object changed no data."
-    refreshed = _conditions(observed, status.phase, reason, message, is_blocked=False)
-    update = {"observed_generation": generation, "message": message, "expires_at": None, "conditions": refreshed}
-    if status.rollback == "Rejected":
-        update["rollback"] = None
-    return status.model_copy(update=update)
+    """Acknowledge a spec change that arrived just before the final status. `kubectl wait` ignores older generations."""
+    status, update = observed.restore.status, {"observed_generation": observed.restore.metadata.generation}
+    refreshed = tuple(condition.model_copy(update=update) for condition in status.conditions)
+    return status.model_copy(update={**update, "conditions": refreshed})
 
 
 def _conditions(
     observed: Observation, phase: str, reason: str, message: str, *, is_blocked: bool
 ) -> tuple[Condition, ...]:
-    """Build the conditions. Ready means that the outcome matches the spec, and Degraded that the user needs to act."""
+    """Build the conditions. Degraded means that the user needs to act."""
     restore = observed.restore
-    is_ready = phase == ("RolledBack" if restore.spec.rollback else "Completed")
-    ready = ConditionState("Ready", "True" if is_ready else "False", reason, message)
-    restored = ConditionState("Restored", "True" if phase == "Completed" else "False", reason, message)
+    ready = ConditionState("Ready", "True" if phase == "Completed" else "False", reason, message)
+    restored = ConditionState("Restored", ready.status, reason, message)
     degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "No action is required.")
-    is_as_requested = reason in (RestoreReason.CANCELED, RestoreReason.ALREADY_FINISHED, RestoreReason.ROLLBACK_SKIPPED)
-    if phase == "Failed" or (is_blocked and not is_as_requested):
+    if phase == "Failed" or (is_blocked and phase != "Skipped"):
         degraded = ConditionState("Degraded", "True", reason, message)
     states = (restored, degraded, ready)
     return conditions(states, restore.status.conditions, generation=restore.metadata.generation, at=observed.at)
@@ -147,36 +84,13 @@ def _conditions(
 
 def _source(observed: Observation) -> RestoreSource | None:
     """Return the selected backup, if there is one."""
-    if observed.restore.spec.rollback:
-        return observed.restore.status.source
     return observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
 
 
 def _phase_for(observed: Observation, problem: Problem) -> str:
-    previous = observed.restore.status
-    if problem.reason == RestoreReason.CLUSTER_BLOCKED:
-        return previous.phase or "Pending"
-    if problem.reason == RestoreReason.REQUEST_REJECTED and previous.phase in FINISHED_RESTORE_PHASES:
-        return previous.phase
-    has_run = observed.id in observed.history or previous.phase in FINISHED_RESTORE_PHASES
-    is_rollback_waiting = observed.restore.spec.rollback and has_run and problem.reason in _ROLLBACK_WAITS
-    if problem.reason != RestoreReason.CANNOT_ROLL_BACK and not is_rollback_waiting:
-        return _PHASE_BY_REASON.get(problem.reason, "Pending")
-    progress = observed.progress
-    if progress and progress.cluster_id and progress.reason == ROLLBACK_FAILED:
-        return "Failed"  # The members have already switched back, so the restored data is no longer served.
-    # Return to the phase from before the rollback request, which may have changed it to Pending or RollingBack.
-    # Otherwise the restore would never finish, and its request would block all other restores.
-    if previous.phase in FINISHED_RESTORE_PHASES:
-        return previous.phase
-    if previous.completed_at:
-        return "Completed"
-    if progress and previous.source and observed.id in observed.history and not observed.restore.is_for_migration:
-        if progress.cluster_id:  # The restore has switched, and continues.
-            return progress.phase
-        if progress.reason == ROLLBACK_FAILED:  # Its progress returns when the rejected request is withdrawn.
-            return previous.phase or "Starting"
-    return "Failed" if previous.source else "Skipped"  # A skipped restore never selects a backup.
+    previous = observed.restore.status.phase
+    keeps_phase = previous == "Starting" or problem.reason == RestoreReason.CLUSTER_BLOCKED
+    return _PHASE_BY_REASON.get(problem.reason, previous if previous and keeps_phase else "Pending")
 
 
 def _cluster_failure(observed: Observation) -> str:
@@ -190,7 +104,7 @@ def _cluster_failure(observed: Observation) -> str:
 def _progress_message(observed: Observation, snapshot: str | None) -> str:
     """Extend the EtcdCluster's progress message with the user's options."""
     progress = observed.progress
-    if progress is None or (progress.phase == "Completed" and observed.restore.spec.rollback):
+    if progress is None:
         cluster = observed.cluster
         obstacle = cluster.status.message if cluster and not cluster.status.is_settled else None
         return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
@@ -211,13 +125,23 @@ def _progress_message(observed: Observation, snapshot: str | None) -> str:
             f" If this does not advance, run `kubectl etcd status {name}`, and check the store. "
             f"To stage a volume again, delete its pod {name}-N-restore."
         )
+    elif progress.phase == "Failed" and (earlier := _earlier_snapshot(observed)):
+        message += f" To get the previous data back, restore EtcdBackup {earlier}."
     elif progress.phase == "Failed" and spec.from_.store and not progress.cluster_id:
         if not observed.restore.is_for_migration and progress.reason != RESTORE_ABANDONED:
             message += " To try again, create an EtcdRestore with a different name."
     elif progress.phase == "Completed" and not observed.restore.is_for_migration:
-        message += " To return to the previous data, set spec.rollback to true."
+        message += f" To undo this, create an EtcdRestore with from.beforeRestore: {observed.restore.metadata.name}."
         if snapshot:
             message += f" EtcdBackup {snapshot} also contains the previous data."
-    elif progress.phase == "RolledBack" and observed.snapshot and observed.snapshot.status.phase == "Completed":
-        message += f" EtcdBackup {observed.snapshot.metadata.name} contains the data from before the rollback."
     return message
+
+
+def _earlier_snapshot(observed: Observation) -> str | None:
+    """Return the name of the safety snapshot of the restore that this one rolls back."""
+    names = (
+        backup.metadata.name
+        for backup in observed.backups
+        if backup.metadata.labels.get(SAFETY_SNAPSHOT_LABEL) == observed.undone_restore
+    )
+    return next(names, None)

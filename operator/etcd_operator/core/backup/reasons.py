@@ -73,10 +73,8 @@ class RestoreReason(StrEnum):
     CLUSTER_DELETED = "ClusterDeleted"
     EXPIRED = "Expired"
     SUPERSEDED = "Superseded"
-    CANNOT_ROLL_BACK = "CannotRollBack"
-    # The EtcdRestore was recreated after its request had ended. The second reason is for `spec.rollback: true`.
+    # The EtcdRestore was recreated after its request had ended.
     ALREADY_FINISHED = "AlreadyFinished"
-    ROLLBACK_SKIPPED = "RollbackSkipped"
 
 
 class ScheduleReason(StrEnum):

@@ -4,8 +4,7 @@ The history is a set that only grows. It is stored as a comma-separated annotati
 StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID identifies a restore request:
 
 - `ID`: the members were switched to the data of this request.
-- `ID/rollback`: the request was rolled back.
-- `ID/abandoned`: the request failed or was canceled before it changed any data.
+- `ID/abandoned`: the request failed before it changed any data.
 - `CLUSTER_ID/replaced`: the cluster had this etcd cluster ID or timeline ID earlier.
 - `PARENT.REVISION.CHILD.TIME/source`: a `Fork`. REVISION is "end" after a rollback or a quorum recovery.
 - `CHILD.PARENT_REVISION.REVISION.CHECKSUM/origin`: the `Origin` of a fork.
@@ -45,9 +44,9 @@ MAX_ACCEPTANCES = 16
 MAX_REQUEST_ENTRIES_BYTES = 2000
 MAX_INHERITED_ANCESTORS = 16
 
-_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(rollback|abandoned|replaced|source|accepted|origin|timeline))?")
+_ENTRY = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,79}(/(abandoned|replaced|source|accepted|origin|timeline))?")
 #: See `EtcdRestore.request_id`. The entries of a bootstrap do not match.
-_REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/rollback|/abandoned)?")
+_REQUEST_ENTRY = re.compile(r"[a-z0-9][a-z0-9.-]{0,70}-[0-9a-f]{8}(/abandoned)?")
 _GENERATED_NAME = re.compile(r"-\d{8}-\d{6}-")
 _CLUSTER_ID = re.compile(rf"[0-9a-f]{{1,16}}|{UNKNOWN_PARENT_PREFIX}[0-9a-z]{{1,16}}")
 _FORK = re.compile(rf"([^.]+)\.(\d{{1,19}}|end)\.([^.]+)\.(\d{{1,11}}){SOURCE_SUFFIX}", re.ASCII)
@@ -279,7 +278,7 @@ def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
 def request_entries(history: Iterable[str]) -> tuple[str, ...]:
     """Return the entries of EtcdRestores, up to `MAX_REQUEST_ENTRIES_BYTES`.
 
-    Names that the plugin has generated are dropped first, because they are not in Git. Failures and rollbacks are next.
+    Names that the plugin has generated are dropped first, because they are not in Git. Failures are next.
     """
 
     def rank(entry: str) -> tuple[bool, bool, str]:
@@ -294,8 +293,3 @@ def inherited_entries(history: Collection[str]) -> tuple[str, ...]:
     """Return the entries for a cluster that is restored from a backup with this history."""
     ancestors = sorted(filter(_CLUSTER_ID.fullmatch, former_cluster_ids(history) | source_cluster_ids(history)))
     return (*request_entries(history), *(item + SOURCE_SUFFIX for item in ancestors[:MAX_INHERITED_ANCESTORS]))
-
-
-def request_key(request: str, *, rollback: bool) -> str:
-    """Return the history entry for a restore or for its rollback."""
-    return f"{request}/rollback" if rollback else request

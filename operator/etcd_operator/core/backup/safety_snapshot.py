@@ -4,11 +4,10 @@ from collections.abc import Iterable
 
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.key_restore import AnyRestore
-from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, RestoreSource
+from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.api.schedule import EtcdBackupScheduleSpec
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.encryption import IdentitySecret, describe_invalid_recipient
-from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.kube.names import RESTORE_SOURCE, Manifest
 
 
@@ -17,13 +16,11 @@ def schedule_recipients(schedules: Iterable[EtcdBackupScheduleSpec]) -> tuple[st
     return next((spec.recipients for spec in schedules if spec.recipients and not _has_invalid_recipient(spec)), ())
 
 
-def rollback_store(schedules: Iterable[EtcdBackupScheduleSpec], source: Store) -> Store:
-    """Prefer a store that a schedule writes to. The source's may be gone by now, such as the claim of an upload."""
+def rollback_store(schedules: Iterable[EtcdBackupScheduleSpec], last_used: Store | None) -> Store | None:
+    """Prefer a store that a schedule writes to. That of the last backup may be gone, such as the claim of an upload."""
     # With an invalid recipient, nothing could be encrypted as that store requires.
     active = [spec for spec in schedules if not spec.suspend and not _has_invalid_recipient(spec)]
-    if not active or any(store_identity(spec.store) == store_identity(source) for spec in active):
-        return source
-    return max(active, key=lambda spec: spec.continuous.enabled).store
+    return max(active, key=lambda spec: spec.continuous.enabled).store if active else last_used
 
 
 def _has_invalid_recipient(schedule: EtcdBackupScheduleSpec) -> bool:
@@ -31,28 +28,23 @@ def _has_invalid_recipient(schedule: EtcdBackupScheduleSpec) -> bool:
 
 
 def snapshot_recipients(
-    of_schedule: tuple[str, ...], source: RestoreSource, identity: IdentitySecret | None
+    of_schedule: tuple[str, ...], of_source: tuple[str, ...] | None, identity: IdentitySecret | None
 ) -> tuple[str, ...]:
     """Return the public keys to encrypt for. The result is empty if nothing indicates encryption.
 
     The schedule's keys take precedence, because the source backup may use a retired key or another cluster's key.
     """
-    return of_schedule or source.recipients or (identity.recipients if identity else ())
+    return of_schedule or of_source or (identity.recipients if identity else ())
 
 
-def build_safety_snapshot(
-    name: str, restore: AnyRestore, source: RestoreSource, recipients: tuple[str, ...], store: Store | None = None
-) -> Manifest:
-    """Build an EtcdBackup, by default in the same store as the source.
-
-    It has no owner and never expires, because only the user knows when that data is no longer needed.
-    """
-    store_fields = (store or source.location.store).model_dump(by_alias=True, exclude_none=True, mode="json")
+def build_safety_snapshot(name: str, restore: AnyRestore, store: Store, recipients: tuple[str, ...]) -> Manifest:
+    """Build the EtcdBackup. It has no owner and never expires: only the user knows when it is no longer needed."""
+    store_fields = store.model_dump(by_alias=True, exclude_none=True, mode="json")
     spec: Manifest = {"clusterRef": {"name": restore.spec.cluster_ref.name}, "store": store_fields}
     annotations = {}
     if recipients:
         spec["encryption"] = {"recipients": list(recipients)}
-    elif restore.spec.from_.store and source.location.name:
+    elif restore.spec.from_.store and (source := restore.status.source) and source.location.name:
         annotations[RESTORE_SOURCE] = source.location.name
     return {
         "apiVersion": API_VERSION,

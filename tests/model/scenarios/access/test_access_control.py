@@ -18,6 +18,7 @@ from etcd_operator.runtime.controller import Key
 from model.scenarios.access.test_auth import commit, fail
 from model.scenarios.builders import condition, fault_at_any_write, run, run_until
 from model.scenarios.builders_access import NAMES, bind, client, controlled
+from model.scenarios.builders_restore import restore_state
 from model.simulator.applied import Applied
 from model.simulator.etcd import Process
 from model.simulator.operator import Fault
@@ -345,7 +346,7 @@ def test_restore_and_rollback_announce_the_second_outage_of_a_single_member(worl
 
     apply(world, WEB)
     world.request_restore("one", rollback=True)
-    run_until(world, lambda: world.restore.get("phase") == "RolledBack")
+    run_until(world, lambda: restore_state(world) == "RolledBack")
     assert "A short outage follows" in world.restore["message"]
     assert not [event for event in world.operator.events if "ForeignData" in event]
 

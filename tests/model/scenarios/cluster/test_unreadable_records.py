@@ -8,7 +8,7 @@ from pydantic import ValidationError
 from etcd_operator.controllers.cluster.state.records.volumes import PARSERS
 from etcd_operator.core.kube import names as n
 from model.scenarios.builders import condition, run_for, spec
-from model.scenarios.builders_restore import cluster_with_backup
+from model.scenarios.builders_restore import cluster_with_backup, restore_state
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations
 from support.records import edited_record, record_fields
@@ -69,7 +69,7 @@ def test_unreadable_restore_record_blocks_rollback_but_not_healing(world: World,
 
     world.edit_record(*CONFIG_MAP, restored=valid)
     world.settle()
-    assert world.restore["phase"] == "RolledBack"
+    assert restore_state(world) == "RolledBack"
     assert before_restore <= world.acknowledged
 
 

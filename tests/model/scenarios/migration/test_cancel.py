@@ -302,7 +302,7 @@ def test_copy_that_is_opened_while_its_rollback_is_pending_keeps_the_source_fenc
     world.set_spec(confirm=None)
     world.run_until(lambda: world.pods_named("m-lift"), seconds=0)
     world.pods.stalled = {pod["metadata"]["uid"] for pod in world.pods_named("m-lift")}
-    world.run_until(lambda: (world.cluster or {})["status"]["restore"]["phase"] == "RollingBack")
+    world.run_until(lambda: world.restore["phase"] == "Staging")
     assert world.status.attempt is not None
     world.is_opened_by_hand = True
     world.lift_fence(int(world.status.attempt.fence_id, 16))

@@ -158,7 +158,7 @@ def test_first_base_of_a_timeline_is_continued_by_a_late_recorder(
     if operation == "restore":
         restore(world, target)
     elif operation == "rollback":
-        world.user.edit(*RESTORE, rollback=True)
+        world.user.roll_back(RESTORE[1])
     elif operation == "recovery":
         for member in ("a-0", "a-2"):
             world.faults.wipe(member)
@@ -483,7 +483,7 @@ def test_rollback_returns_the_later_writes_and_is_recorded(world: Simulation) ->
     expected = keys(world)
     restore(world, target)
     wait_until_recording(world)
-    world.user.edit(*RESTORE, rollback=True)
+    world.user.roll_back(RESTORE[1])
     world.settle()
     world.run(10, seconds=10)
     wait_until_recording(world)

@@ -435,24 +435,24 @@ def test_accepted_backup_is_a_choice_that_survives_the_next_loss(world: Simulati
 
 
 @as_restore_and_bootstrap
-@pytest.mark.parametrize("outcome", ["Completed", "RolledBack"])
+@pytest.mark.parametrize("is_rolled_back", [False, True])
 @pytest.mark.sampled(every=4)
 def test_restore_that_stays_in_git_does_not_replace_the_rebuilt_data(
-    world: Simulation, kind: Kind, outcome: str
+    world: Simulation, kind: Kind, is_rolled_back: bool
 ) -> None:
     start_production(world)
     world.user.restore("a-old", FROM_STORE | {"name": world.bucket.history[-1].manifest.name})
     world.settle()
-    manifest = world.user.specs["EtcdRestore", "a-old"]
-    world.user.edit("EtcdRestore", "a-old", rollback=outcome == "RolledBack")
+    names = ["a-old", world.user.roll_back("a-old")] if is_rolled_back else ["a-old"]
     world.settle()
-    assert world.phase("EtcdRestore", "a-old") == outcome
+    assert {world.phase("EtcdRestore", name) for name in names} == {"Completed"}
     for _ in range(2):
         expected = write_and_store(world)
         assert recover_from_total_loss(world, kind, FROM_SCHEDULE) == []
-        world.user.create("EtcdRestore", "a-old", manifest)
-        world.settle()
-        assert (world.phase("EtcdRestore", "a-old"), world.keys("a")) == ("Skipped", expected)
+        for name in names:
+            world.user.apply_again("EtcdRestore", name)
+            world.settle()
+            assert (world.phase("EtcdRestore", name), world.keys("a")) == ("Skipped", expected)
 
 
 @pytest.mark.slow
@@ -460,7 +460,7 @@ def test_same_restore_serves_each_disaster_and_can_be_rolled_back(world: Simulat
     start_production(world)
     world.user.restore("a-back", FROM_SCHEDULE)
     world.settle()
-    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.user.roll_back("a-back")
     world.settle()
     expected = write_and_store(world)
     lose_everything(world)
@@ -468,9 +468,12 @@ def test_same_restore_serves_each_disaster_and_can_be_rolled_back(world: Simulat
     world.user.restore("a-back", FROM_SCHEDULE)
     world.settle()
     assert (world.phase("EtcdRestore", "a-back"), world.keys("a")) == ("Completed", expected)
-    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.user.apply_again("EtcdRestore", "a-back-undo")
     world.settle()
-    assert (world.phase("EtcdRestore", "a-back"), world.keys("a")) == ("RolledBack", frozenset())
+    assert (world.phase("EtcdRestore", "a-back-undo"), world.keys("a")) == ("Skipped", expected)
+    world.user.roll_back("a-back", "a-again")
+    world.settle()
+    assert (world.phase("EtcdRestore", "a-again"), world.keys("a")) == ("Completed", frozenset())
 
 
 @pytest.mark.slow
@@ -556,7 +559,7 @@ def test_rebuild_asks_if_no_backup_has_followed_a_rollback(world: Simulation, ki
     world.settle()
     expected = write_and_store(world)
     world.user.edit(*SCHEDULE, suspend=True)
-    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.user.roll_back("a-back")
     world.settle()
     rebuild_from_the_only_candidate(world, kind)
     assert world.keys("a") == expected
@@ -643,7 +646,7 @@ def test_new_schedule_backs_up_an_import_that_replaced_data(world: Simulation) -
     assert world.keys("a") == {"imported"}
     assert backups_of(world, cluster_id(world))
 
-    world.user.edit("EtcdRestore", "a-import", rollback=True)
+    world.user.roll_back("a-import")
     world.settle()
     snapshots = [item for item in world.store.all("EtcdBackup") if "-before-" in item["metadata"]["name"]]
     assert {item["spec"]["store"]["s3"]["bucket"] for item in snapshots} == {"other", STORE["s3"]["bucket"]}
@@ -659,7 +662,7 @@ def fork_without_a_base(world: Simulation, operation: str) -> None:
     if operation == "restore":
         world.user.restore("a-back", FROM_SCHEDULE | {"name": backups_of(world, earlier_id)[0]}, safetySnapshot=False)
     elif operation == "rollback":
-        world.user.edit("EtcdRestore", "a-back", rollback=True)
+        world.user.roll_back("a-back", safetySnapshot=False)
     elif operation == "recovery":
         for member in ("a-0", "a-2"):
             world.faults.wipe(member)

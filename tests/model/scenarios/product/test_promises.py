@@ -529,7 +529,7 @@ def test_schedule_restores_a_deleted_cluster_that_was_restored_before(world: Sim
     assert world.is_ready(CLUSTER, "a")
     world.wait_for_scheduled_backups(2)
     restore_from_schedule(world, "a-third")
-    world.user.edit(RESTORE, "a-third", rollback=True)
+    world.user.roll_back("a-third")
     world.settle()
     world.wait_for_scheduled_backups(1)
     assert world.phase(SCHEDULE, "a-auto") == "Active"

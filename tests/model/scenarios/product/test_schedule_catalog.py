@@ -163,7 +163,7 @@ def test_ordinary_use_is_never_reported(world: Simulation, fields: Manifest) -> 
     world.user.schedule("b", 2, **fields)
     assert restore(world, {"backupRef": {"name": first}}) == "Completed"
     wait_for_listing(world)
-    world.user.edit("EtcdRestore", "a-back", rollback=True)
+    world.user.roll_back("a-back")
     wait_for_listing(world)
     for enabled in (True, False):
         world.user.edit(*CLUSTER, hibernation={"enabled": enabled})

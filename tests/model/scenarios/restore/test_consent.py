@@ -6,16 +6,14 @@ from datetime import timedelta
 
 import pytest
 
-from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.kube.names import CLUSTER_RECORD, Manifest
-from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.runtime.controller import Key
 from model.scenarios.builders import condition, run_until
 from model.scenarios.builders_restore import cluster_with_backup, spec
 from model.scenarios.restore import test_quorum_recovery as recovery
-from model.scenarios.restore.test_recreated_objects import delete_all_but_volumes, restore_manifest
+from model.scenarios.restore.test_recreated_objects import delete_all_but_volumes, restore_manifest, rollback_manifest
 from model.simulator.world import World
 from support.manifests import annotations
 
@@ -70,17 +68,6 @@ def have_outage(world: World) -> None:
     assert condition(world, "Available")["status"] == "False"
 
 
-def set_field_time(world: World, kind: str, name: str, spec_fields: Manifest) -> None:
-    """Record, as the API server does, that a client has just set these fields."""
-    entry = {"manager": "kubectl", "time": timestamp(world.now), "fieldsV1": {"f:spec": spec_fields}}
-    world.edit(kind, name, {"metadata": {"managedFields": [entry]}})
-
-
-def request_rollback(world: World) -> None:
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
-
-
 @contextmanager
 def unreadable_record(world: World) -> Iterator[None]:
     record = annotations(world.store.get("ConfigMap", "a-config"))[CLUSTER_RECORD]
@@ -126,131 +113,6 @@ def test_cluster_without_any_data_is_restored_without_a_safety_snapshot(world: W
     world.store.create(restore_manifest("one", safetySnapshot=True))
     run(world)
     assert status(world)["phase"] == "Completed"
-
-
-def begin_rollback_with_snapshot(world: World) -> Manifest:
-    """Return the safety snapshot of a new rollback."""
-    earlier = {backup["metadata"]["name"] for backup in world.store.all("EtcdBackup")}
-    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
-    request_rollback(world)
-    run(world, 3)
-    (snapshot,) = (backup for backup in world.store.all("EtcdBackup") if backup["metadata"]["name"] not in earlier)
-    return snapshot
-
-
-@pytest.mark.parametrize("outcome", ["Completed", "waived", "expired", "withdrawn"])
-def test_rollback_waits_for_its_safety_snapshot(world: World, outcome: str) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world)
-    cluster_id, snapshot = world.cluster_id, begin_rollback_with_snapshot(world)["metadata"]["name"]
-    world.set_backup_status(snapshot, phase="Failed", message="The store is read-only.")
-    run(world, 10)
-    assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "SnapshotFailed")
-    if outcome == "expired":
-        assert 0 < (world.operator.result.requeue_after or 0) <= 1801
-        world.tick(DAY_SECONDS)
-    if outcome == "waived":
-        world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": False}})
-    else:
-        world.edit("EtcdRestore", "one", {"spec": {"rollback": outcome != "withdrawn"}})
-        world.set_backup_status(snapshot, phase="Completed")
-    run(world)
-    expected = {"expired": "CannotRollBack", "withdrawn": "Completed"}.get(outcome, "RolledBack")
-    assert (reason(world), world.cluster_id == cluster_id) == (expected, expected != "RolledBack")
-    assert (snapshot in status(world)["message"]) == (outcome == "Completed")
-
-
-def test_second_request_for_a_rollback_takes_another_snapshot(world: World) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world)
-    first = begin_rollback_with_snapshot(world)["metadata"]["name"]
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
-    world.set_backup_status(first, phase="Completed")
-    run(world, 3)
-    begin_rollback_with_snapshot(world)
-    assert reason(world) == "Snapshotting"
-
-
-@pytest.mark.parametrize("outage", ["before the request", "before the retry"])
-def test_outage_does_not_waive_the_snapshot_of_a_recreated_restore(world: World, outage: str) -> None:
-    for _ in range(2):
-        world.delete("EtcdRestore", "one")
-        run(world, 3)
-        world.store.create(restore_manifest("one"))
-        run(world)
-    cluster_id = world.cluster_id
-    if outage == "before the retry":
-        snapshot = begin_rollback_with_snapshot(world)["metadata"]["name"]
-        world.set_backup_status(snapshot, phase="Failed", message="The store is read-only.")
-        have_outage(world)
-        assert [item["status"] for item in status(world)["conditions"] if item["type"] == "Degraded"] == ["True"]
-        world.delete("EtcdBackup", snapshot)
-    else:
-        have_outage(world)
-        world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
-        request_rollback(world)
-    run(world, 3)
-    world.kubernetes.nodes.unschedulable.clear()
-    run(world)
-    assert (world.cluster_id, reason(world)) == (cluster_id, "Snapshotting")
-
-
-@pytest.mark.parametrize("is_withdrawn", [False, True])
-def test_restore_stays_completed_if_another_one_overtakes_its_rollback(world: World, is_withdrawn: bool) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world)
-    begin_rollback_with_snapshot(world)
-    world.store.create(restore_manifest("two"))
-    run(world, 2)
-    assert (status(world)["phase"], reason(world)) == ("Completed", "WaitingForOtherRestore")
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": not is_withdrawn}})
-    run(world, 60)
-    assert (status(world)["phase"], reason(world)) == ("Completed", "Completed" if is_withdrawn else "CannotRollBack")
-    assert (len(world.store.all("EtcdBackup")), status(world, "two")["phase"]) == (1, "Completed")
-
-
-def test_rollback_saves_no_plain_text_after_the_private_key_is_deleted(world: World) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world)
-    fields = {"safetySnapshot": True, "decryption": {"identityRef": {"name": "deleted"}}}
-    world.edit("EtcdRestore", "one", {"spec": fields})
-    request_rollback(world)
-    run(world, 5)
-    assert (reason(world), world.store.all("EtcdBackup")) == ("SnapshotFailed", [])
-
-
-@pytest.mark.parametrize(
-    ("fields", "bucket"),
-    [
-        ({}, "first"),
-        ({"suspend": True}, "second"),
-        ({"encryption": {"recipients": ["age1" + "q" * 58]}}, "second"),
-    ],
-    ids=["active", "suspended", "mistyped recipient"],
-)
-def test_rollback_saves_its_snapshot_in_the_store_of_a_working_schedule(
-    world: World, fields: Manifest, bucket: str
-) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world)
-    for name, extra in (("first", fields), ("second", {})):
-        schedule = {"clusterRef": {"name": "a"}, "schedule": "@daily", "store": {"s3": {"bucket": name}}, **extra}
-        world.store.create(
-            {
-                "apiVersion": API_VERSION,
-                "kind": "EtcdBackupSchedule",
-                "metadata": {"name": name, "namespace": "ns"},
-                "spec": schedule,
-            }
-        )
-    assert begin_rollback_with_snapshot(world)["spec"]["store"]["s3"]["bucket"] == bucket
-
-
-def test_rollback_of_data_that_does_not_start_needs_no_snapshot(world: World) -> None:
-    restore_without_starting(world)
-    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True, "rollback": True}})
-    run(world, 3)
-    assert status(world)["phase"] == "RollingBack"
 
 
 # --- Expiry
@@ -324,13 +186,6 @@ def test_restore_expires_in_a_cluster_that_was_paused_during_staging(world: Worl
     assert_never_runs(world, "Expired")
 
 
-def test_canceled_restore_does_not_start_after_it_expired(world: World) -> None:
-    world.store.create(restore_manifest("one", rollback=True))
-    run(world, 2, seconds=DAY_SECONDS)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
-    assert_never_runs(world, "Expired")
-
-
 def test_expired_restore_is_skipped_when_its_manifest_is_applied_again(world: World) -> None:
     cluster_id = world.cluster_id
     world.store.create(restore_manifest("one"))
@@ -383,15 +238,15 @@ def test_request_ends_if_the_status_did_not_show_the_hibernation_yet(world: Worl
     world.apply(spec(members=1, hibernation={"enabled": True}))
     world.reconcile({1: "crash after"})
     if is_rollback:
-        world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
+        world.store.create(rollback_manifest("two"))
     else:
-        world.store.create(restore_manifest("one"))
+        world.store.create(restore_manifest("two"))
     reconcile_restores(world)
     for _ in range(3):
         world.reconcile()
     world.apply(spec(members=1))
     run(world, 60)
-    assert (world.cluster_id, reason(world)) == (cluster_id, "CannotRollBack" if is_rollback else "ClusterInactive")
+    assert (world.cluster_id, reason(world, "two")) == (cluster_id, "ClusterInactive")
 
 
 def test_restore_from_a_pause_does_not_run_after_the_cluster_is_repaired(world: World) -> None:
@@ -481,95 +336,7 @@ def test_restore_does_not_overwrite_the_result_of_a_quorum_recovery() -> None:
     world.close()
 
 
-# --- Rollback
-
-
-def assert_only_a_new_request_rolls_back(world: World, cluster_id: str | None) -> None:
-    """Resume the cluster and edit another field of the restore, neither of which may change the data."""
-    world.apply(spec(members=1))
-    run(world, 20)
-    world.edit("EtcdRestore", "one", {"spec": {"safetySnapshot": True}})
-    run(world, 20)
-    assert (world.cluster_id, status(world)["phase"], reason(world)) == (cluster_id, "Completed", "CannotRollBack")
-
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": False, "safetySnapshot": False}})
-    run(world, 1)
-    request_rollback(world)
-    run(world)
-    assert status(world)["phase"] == "RolledBack"
-
-
-@pytest.mark.parametrize("obstacle", ["paused", "operator down"])
-def test_rollback_expires_and_can_be_requested_again(world: World, obstacle: str) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world, until=lambda: status(world).get("phase") == "Completed")
-    run(world, 2, seconds=3600)
-    cluster_id = world.cluster_id
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    if obstacle == "paused":
-        reconcile_restores(world)
-        world.apply(spec(members=1, paused=True))
-        run(world, 3)
-    else:
-        set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})
-    world.tick(DAY_SECONDS)
-    assert_only_a_new_request_rolls_back(world, cluster_id)
-
-
-@pytest.mark.parametrize("stopped", [{"paused": True}, {"hibernation": {"enabled": True}}])
-def test_resuming_a_cluster_does_not_start_a_rollback(world: World, stopped: Manifest) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world, until=lambda: status(world).get("phase") == "Completed")
-    cluster_id = world.cluster_id
-    world.apply(spec(members=1, **stopped))
-    run(world, 10)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    run(world, 3)
-    assert (status(world)["phase"], reason(world)) == ("Completed", "CannotRollBack")
-    assert_only_a_new_request_rolls_back(world, cluster_id)
-
-
-@pytest.mark.parametrize("is_pause_seen", [True, False])
-def test_rollback_from_a_pause_does_not_run_if_the_resume_follows_at_once(world: World, is_pause_seen: bool) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world)
-    world.apply(spec(members=1, paused=True))
-    run(world, 3 if is_pause_seen else 0)
-    request_rollback(world)
-    world.apply(spec(members=1))
-    assert_only_a_new_request_rolls_back(world, world.cluster_id)
-
-
-@pytest.mark.parametrize("is_paused", [True, False])
-def test_rollback_that_the_operator_sees_late_runs_only_without_a_pause(world: World, is_paused: bool) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world, until=lambda: status(world).get("phase") == "Completed")
-    cluster_id = world.cluster_id
-    world.apply(spec(members=1, paused=is_paused))
-    run(world, 10)
-    request_rollback(world)
-    world.tick(15)
-    if is_paused:
-        world.apply(spec(members=1))
-    world.tick(15)
-    set_field_time(world, "EtcdRestore", "one", {"f:rollback": {}})  # The same client adds an annotation.
-    world.tick(15)
-    world.operator.restart()
-    run(world)
-    if is_paused:
-        assert_only_a_new_request_rolls_back(world, cluster_id)
-    assert status(world)["phase"] == "RolledBack"
-
-
-def test_rollback_from_an_unseen_pause_does_not_run_if_the_status_missed_the_switch(world: World) -> None:
-    world.store.create(restore_manifest("one"))
-    run(world, until=lambda: status(world).get("phase") == "Stopping")
-    world.settle()
-    world.apply(spec(members=1, paused=True))
-    request_rollback(world)
-    world.tick(15)
-    world.apply(spec(members=1))
-    assert_only_a_new_request_rolls_back(world, world.cluster_id)
+# --- After the switch
 
 
 def restore_without_starting(world: World) -> None:
@@ -578,40 +345,6 @@ def restore_without_starting(world: World) -> None:
     run(world, until=lambda: status(world).get("phase") == "Stopping")
     world.kubernetes.nodes.unschedulable.add("a-0")
     run(world, until=lambda: status(world).get("phase") == "Starting")
-
-
-@pytest.mark.parametrize("obstacle", ["pause", "expiry"])
-def test_starting_restore_completes_after_its_rollback_is_rejected(world: World, obstacle: str) -> None:
-    restore_without_starting(world)
-    world.apply(spec(members=1, paused=obstacle == "pause"))
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    reconcile_restores(world)
-    world.tick(DAY_SECONDS if obstacle == "expiry" else 1)
-    world.apply(spec(members=1))
-    run(world, 5)
-    assert (status(world)["phase"], reason(world)) == ("Starting", "CannotRollBack")
-    world.kubernetes.nodes.unschedulable.clear()
-    assert_only_a_new_request_rolls_back(world, world.cluster_id)
-
-
-@pytest.mark.parametrize("rollback", ["submitted", "expired", "rejected"])
-def test_starting_restore_continues_after_its_rollback_is_unset(world: World, rollback: str) -> None:
-    restore_without_starting(world)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    reconcile_restores(world)
-    if rollback != "submitted":
-        world.tick(DAY_SECONDS)
-        world.reconcile()
-    if rollback == "rejected":
-        run(world, 5)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": False}})
-    run(world, 5)
-    world.store.create(restore_manifest("next"))
-    run(world, 5)
-    assert (status(world)["phase"], reason(world, "next")) == ("Starting", "WaitingForOtherRestore")
-    world.kubernetes.nodes.unschedulable.clear()
-    run(world)
-    assert status(world)["phase"] == "Completed"
 
 
 def test_starting_restore_completes_without_its_request(world: World) -> None:
@@ -630,56 +363,6 @@ def test_starting_restore_does_not_deny_its_switch_after_the_cluster_is_recreate
     world.apply(spec(members=1))
     run(world)
     assert (status(world)["phase"], reason(world)) == ("Failed", "ClusterDeleted")
-
-
-def test_rejected_rollback_of_an_earlier_failed_restore_blocks_nothing(world: World) -> None:
-    for name in ("one", "two"):
-        world.store.create(restore_manifest(name))
-        run(world)
-    world.edit("EtcdRestore", "one", {"status": {"phase": "Failed", "completedAt": None}})
-    for rollback in (True, False):
-        world.edit("EtcdRestore", "one", {"spec": {"rollback": rollback}})
-        run(world, 5)
-        assert status(world)["phase"] == "Failed"
-        assert RESTORE_ANNOTATION not in annotations(world.cluster)
-
-
-def test_rejection_survives_a_denied_withdrawal_of_the_rollback(world: World) -> None:
-    restore_without_starting(world)
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    reconcile_restores(world)
-    world.tick(DAY_SECONDS)
-    world.operator.kube.denied["patch EtcdCluster"] = Forbidden(status=403, reason="Forbidden", message="denied")
-    run(world, 2)
-    for _ in range(2):
-        world.operator.run(key=Key("EtcdRestore", "ns", "one"))
-        assert (status(world)["phase"], status(world).get("rollback")) == ("Starting", "Rejected")
-
-
-def test_rejected_rollback_does_not_complete_a_skipped_restore(world: World) -> None:
-    for _ in range(2):
-        world.delete("EtcdRestore", "one")
-        run(world, 3)
-        world.store.create(restore_manifest("one"))
-        run(world)
-    world.apply(spec(members=1, paused=True))
-    for rollback in (True, False):
-        world.edit("EtcdRestore", "one", {"spec": {"rollback": rollback}})
-        run(world, 3)
-        assert status(world)["phase"] == "Skipped"
-
-
-def test_rollback_on_a_cluster_with_other_data_is_not_reported_as_done(world: World) -> None:
-    world.store.create(restore_manifest("one"))
-    world.apply(spec(members=1, storage={"deletionPolicy": "Delete"}))
-    run(world)
-    world.delete("EtcdCluster", "a")
-    world.settle()
-    world.apply(spec(members=1))
-    world.settle()
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    run(world, 5)
-    assert (status(world)["phase"], reason(world)) == ("Completed", "CannotRollBack")
 
 
 # --- Quorum recovery

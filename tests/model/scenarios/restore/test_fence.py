@@ -8,7 +8,7 @@ from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import Alarm, AlarmKind, hex_id
 from model.scenarios.builders import condition, run, run_for, run_until, spec, steady_cluster
 from model.scenarios.builders_access import client, controlled
-from model.scenarios.builders_restore import FAULTS, run_until_restore_state, run_with_faults
+from model.scenarios.builders_restore import FAULTS, restore_state, run_until_restore_state, run_with_faults
 from model.simulator.operator import Fault
 from model.simulator.restores import Backup
 from model.simulator.world import World
@@ -35,7 +35,7 @@ def restore_copy(world: World, name: str = "one") -> None:
 
 
 def roll_back(world: World) -> None:
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     world.expected_fences.clear()
     world.settle()
 
@@ -168,11 +168,11 @@ def test_copy_and_its_rollback_survive_a_fault_at_any_write(fault: Fault, nth: i
     assert not any(process.data.compacted for process in world.etcd.processes.values())
     assert not disarmed_clusters(world)
 
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     world.expected_fences.clear()
     run_with_faults(world, fault, nth, rounds=25)
     world.settle()
-    assert world.restore["phase"] == "RolledBack"
+    assert restore_state(world) == "RolledBack"
     assert previous_writes <= world.acknowledged
     assert disarmed_clusters(world) == {world.cluster_id}
     world.close()
@@ -182,13 +182,13 @@ def test_rollback_is_reported_only_when_the_cluster_is_open() -> None:
     world = fenced(steady_cluster(members=1))
     restore_copy(world)
     copy_id = world.cluster_id
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     start_restored_members(world, copy_id)
     assert world.reconcile({1: "fail before"})[0] == "disarm"
     for _ in range(3):
         world.reconcile()
     assert alarms(world)
-    assert (world.restore["phase"], status(world)["phase"]) == ("RollingBack", "Restoring")
+    assert (world.restore["phase"], status(world)["phase"]) == ("Starting", "Restoring")
     world.expected_fences.clear()
     world.settle()
     world.close()
@@ -253,7 +253,7 @@ def test_copy_does_not_replace_another_fenced_copy() -> None:
     world = fenced(steady_cluster(members=1))
     restore_copy(world)
     restore_copy(world, "two")
-    assert "Roll that restore back first" in world.restore["message"]
+    assert "Cancel its migration first" in world.restore["message"]
     world.close()
 
 
@@ -325,7 +325,7 @@ def test_restore_without_a_quorum_removes_the_fence_and_its_rollback_returns_it(
     world.request_restore("one", rollback=True)
     world.expected_fences.add(FENCE)
     world.settle()
-    assert world.restore["phase"] == "RolledBack"
+    assert restore_state(world) == "RolledBack"
     world.close()
 
 
@@ -352,11 +352,11 @@ def test_opened_copy_is_not_rolled_back(phase: str) -> None:
     world = fenced(steady_cluster(members=1))
     restore_copy(world)
     copy_id = world.cluster_id
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     run_until_phase(world, phase)
     world.lift_fence(FENCE)
     run(world, 20)
-    assert (world.restore.get("reason"), world.cluster_id) == ("RollbackFailed", copy_id)
+    assert (world.restore["phase"], world.cluster_id) == ("Failed", copy_id)
     assert world.write()
     world.close()
 
@@ -367,9 +367,9 @@ def test_opened_copy_is_not_rolled_back_behind_the_fence_of_a_later_migration() 
     copy_id = world.cluster_id
     world.lift_fence(FENCE)
     world.fence(LATER_FENCE)
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     run(world, 20)
-    assert (world.restore.get("reason"), world.cluster_id) == ("RollbackFailed", copy_id)
+    assert (world.restore["phase"], world.cluster_id) == ("Failed", copy_id)
     world.close()
 
 
@@ -382,13 +382,36 @@ def test_opened_copy_is_not_rolled_back_without_a_quorum(is_opening_reported: bo
     if is_opening_reported:
         world.settle()
     set_frozen(world, frozen=True)
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     run(world, 20)
     assert world.cluster_id == copy_id
     assert is_opening_reported or "Waiting for a quorum" in world.restore["error"]
     set_frozen(world, frozen=False)
     run(world, 10)
-    assert (world.restore.get("reason"), world.cluster_id) == ("RollbackFailed", copy_id)
+    assert (world.restore["phase"], world.cluster_id) == ("Failed", copy_id)
+    world.close()
+
+
+def test_only_a_migration_rolls_back_its_copy() -> None:
+    world = fenced(steady_cluster(members=1))
+    restore_copy(world)
+    copy_id = world.cluster_id
+    set_frozen(world, frozen=True)
+    world.request_restore("one", rollback=True)
+    run(world, 20)
+    assert (world.restore["phase"], world.cluster_id) == ("Failed", copy_id)
+    assert "belongs to an EtcdMigration" in world.restore["message"]
+    world.close()
+
+
+def test_undoing_the_rollback_of_a_copy_does_not_open_that_copy() -> None:
+    world = fenced(steady_cluster(members=1))
+    restore_copy(world)
+    roll_back(world)
+    world.request_restore("undo-one", rollback=True)
+    world.expected_fences.add(FENCE)
+    world.settle()
+    assert (world.acknowledged, status(world)["phase"]) == (COPIED_WRITES, "Fenced")
     world.close()
 
 
@@ -399,10 +422,10 @@ def test_copy_that_never_had_a_quorum_is_rolled_back() -> None:
     start_restored_members(world, before)
     set_frozen(world, frozen=True)
     copy_id = world.cluster_id
-    world.request_restore("one", rollback=True)
+    world.request_restore("one", rollback=True, for_migration=True)
     run_until(world, lambda: world.cluster_id != copy_id)
     roll_back(world)
-    assert world.restore["phase"] == "RolledBack"
+    assert restore_state(world) == "RolledBack"
     world.close()
 
 

@@ -17,6 +17,7 @@ from model.scenarios.builders_restore import (
 from model.simulator.etcd import Data
 from model.simulator.operator import Fault
 from model.simulator.world import World
+from support.records import record_fields
 
 
 def test_restore_serves_backup_data_at_a_higher_revision() -> None:
@@ -123,18 +124,19 @@ def test_first_restore_can_be_rolled_back_after_second_is_withdrawn() -> None:
 
 
 @pytest.mark.sampled(every=3)
-@pytest.mark.parametrize("rounds", [0, 2, *range(5, 10)])
+@pytest.mark.parametrize("rounds", [0, 2, *range(5, 15)])
 def test_early_rollback_keeps_pre_restore_data(rounds: int) -> None:
-    """Includes a rollback requested during the cutover."""
+    """Includes a rollback requested during the cutover. Before the switch, there is nothing to roll back."""
     world = cluster_with_backup()
     newer_writes = set(world.acknowledged)
     world.request_restore("one", "old")
     for _ in range(rounds):
         world.reconcile()
         world.tick()
+    has_switched = bool(record_fields(world.store.get("ConfigMap", "a-config")).get("restored"))
     world.request_restore("one", rollback=True)
     world.settle()
-    assert_restore_result(world, "RolledBack", has=newer_writes)
+    assert_restore_result(world, "RolledBack" if has_switched else "Failed", has=newer_writes)
     world.close()
 
 
@@ -267,7 +269,7 @@ def test_restored_cluster_without_quorum_can_be_rolled_back() -> None:
     for _ in range(70):
         world.reconcile()
         world.tick()
-    assert "spec.rollback: true" in world.restore["message"], world.restore
+    assert "from.beforeRestore: one." in world.restore["message"], world.restore
     world.request_restore("one", rollback=True)
     world.settle()
     assert_restore_result(world, "RolledBack", has=newer_writes)

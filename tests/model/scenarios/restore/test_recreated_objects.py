@@ -41,6 +41,11 @@ def restore_manifest(name: str, backup: str = "old", **fields: Any) -> n.Manifes
     }
 
 
+def rollback_manifest(name: str = "undo", before: str = "one", **fields: Any) -> n.Manifest:
+    fields["from"] = {"beforeRestore": before}
+    return restore_manifest(name, **fields)
+
+
 def reconcile_restores(world: World) -> bool:
     """Run the EtcdRestore controller until it waits, and return whether it wrote anything."""
     kube = StoreKube(world.store, lambda: None)
@@ -116,11 +121,10 @@ def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
     world: World, cluster_first: bool
 ) -> None:
     manifests = [restore_manifest("r1"), restore_manifest("r2"), restore_manifest("r3", "missing")]
+    manifests.append(rollback_manifest("r4", "r2"))
     for manifest in manifests:
         create(world, manifest)
-    world.edit("EtcdRestore", "r2", {"spec": {"rollback": True}})
-    settle(world)
-    assert states(world) == ["Completed", "RolledBack", "Failed"]
+    assert states(world) == ["Completed", "Completed", "Failed", "Completed"]
     world.back_up("missing")
     cluster_id = world.cluster_id
     delete_all_but_volumes(world)
@@ -131,7 +135,7 @@ def test_original_manifests_of_done_failed_and_rolled_back_restores_are_skipped(
     world.apply(spec(members=1))
     settle(world)
     assert world.cluster_id == cluster_id
-    assert states(world) == ["Skipped"] * 3
+    assert states(world) == ["Skipped"] * 4
 
 
 @pytest.mark.slow
@@ -154,20 +158,6 @@ def test_old_history_entries_are_not_evicted(world: World) -> None:
     world.edit(CLAIM, "data-a-0", {"metadata": {"annotations": {n.RESTORE_HISTORY: ",".join(older)}}})
     create(world, restore_manifest("one"))
     assert older < set(world.store.all(CLAIM)[0]["metadata"]["annotations"][n.RESTORE_HISTORY].split(","))
-
-
-def test_skipped_restore_is_rolled_back_only_by_a_later_edit(world: World) -> None:
-    writes = set(world.acknowledged)
-    create(world, restore_manifest("one"))
-    cluster_id = world.cluster_id
-    for rollback in (True, False):
-        delete_restores(world)
-        create(world, restore_manifest("one", rollback=rollback))
-        assert (world.cluster_id, states(world)) == (cluster_id, ["Skipped"])
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    settle(world)
-    assert states(world) == ["RolledBack"]
-    assert writes <= world.acknowledged
 
 
 @pytest.mark.sampled(every=3)
@@ -275,23 +265,21 @@ def test_blocked_rollback_reports_the_unreadable_record_and_continues(world: Wor
     create(world, restore_manifest("one"))
     valid = record_fields(world.store.get("ConfigMap", "a-config"))["restored"]
     world.edit_record("ConfigMap", "a-config", restored="{x")
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": True}})
-    settle(world)
+    delete_restores(world)
+    create(world, rollback_manifest())
     assert 'field "restored"' in message(world)
     world.edit_record("ConfigMap", "a-config", restored=valid)
     settle(world)
-    assert states(world) == ["RolledBack"]
+    assert states(world) == ["Completed"]
 
 
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("kinds", [(), OWNED_KINDS])
-@pytest.mark.parametrize("canceled", [True, False])
-def test_old_export_does_not_resume_an_abandoned_restore(world: World, kinds: tuple[str, ...], canceled: bool) -> None:
-    world.store.create(restore_manifest("one", "old" if canceled else "missing"))
+def test_old_export_does_not_resume_an_abandoned_restore(world: World, kinds: tuple[str, ...]) -> None:
+    world.store.create(restore_manifest("one", "missing"))
     reconcile_restores(world)
     run_until(world, lambda: "restore" in record_fields(world.store.get("ConfigMap", "a-config")))
     exported = export(world, *kinds, "EtcdCluster", "EtcdRestore")
-    world.edit("EtcdRestore", "one", {"spec": {"rollback": canceled}})
     settle(world)
     world.back_up("missing")
     cluster_id = world.cluster_id

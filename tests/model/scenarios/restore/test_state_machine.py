@@ -11,10 +11,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES
+from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, restore_name_of
 from etcd_operator.clients.kube.errors import Conflict
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from etcd_operator.runtime.controller import Key
@@ -28,7 +29,7 @@ API_VERSION = "externaletcd.io/v1alpha1"
 NAMES = ("one", "two")
 names = st.sampled_from(NAMES)
 LOOP = asyncio.Runner()
-NEXT = {"Staging": "Stopping", "Stopping": "Starting", "Starting": "Completed"}
+NEXT = {"Staging": "Stopping", "Stopping": "Starting"}
 
 
 class CrashingApi(Api):
@@ -71,6 +72,7 @@ class Restores(RuleBasedStateMachine):
         super().__init__()
         self.api = CrashingApi()
         self.switched: list[str] = []
+        self.refused: set[str] = set()
         self.created_count = 0
         self.final_statuses: dict[str, Manifest] = {}
 
@@ -102,11 +104,13 @@ class Restores(RuleBasedStateMachine):
 
     # --- User actions
 
-    @rule(name=names, snapshot=st.booleans())
-    def create(self, name: str, snapshot: bool) -> None:
+    @rule(name=names, snapshot=st.booleans(), undone=st.none() | names)
+    def create(self, name: str, snapshot: bool, undone: str | None) -> None:
         if self._get_restore(name) is None:
             self.created_count += 1
             created = manifest(safetySnapshot=snapshot)
+            if undone:
+                created["spec"]["from"] = {"beforeRestore": undone}
             self.api.put({**created, "metadata": {"name": name, "uid": f"u-{name}-{self.created_count}"}, "status": {}})
 
     @rule(name=names)
@@ -117,14 +121,6 @@ class Restores(RuleBasedStateMachine):
                 self.api.change("EtcdRestore", name, {"metadata": {"deletionTimestamp": self.api.now}})
             else:
                 del self.api.objects["EtcdRestore", "ns", name]
-
-    @rule(name=names, wanted=st.booleans())
-    def roll_back(self, name: str, wanted: bool) -> None:
-        if restore := self._get_restore(name):
-            generation = restore["metadata"]["generation"] + 1
-            patch = {"metadata": {"generation": generation}, "spec": {"rollback": wanted}}
-            self.api.change("EtcdRestore", name, patch)
-            self.final_statuses.pop(restore["metadata"]["uid"], None)
 
     # --- The operator
 
@@ -139,12 +135,7 @@ class Restores(RuleBasedStateMachine):
         except Conflict:
             pass  # the work queue tries again
         restore = self._get_restore(name)
-        if (
-            restore
-            and restore.get("status", {}).get("phase") in FINISHED_RESTORE_PHASES
-            and not restore["spec"].get("rollback")
-            and restore["status"]["observedGeneration"] == restore["metadata"]["generation"]
-        ):
+        if restore and restore.get("status", {}).get("phase") in FINISHED_RESTORE_PHASES:
             self.final_statuses.setdefault(restore["metadata"]["uid"], restore["status"])
 
     @rule(writes=st.integers(1, 4), after=st.booleans())
@@ -165,7 +156,9 @@ class Restores(RuleBasedStateMachine):
 
     def _set_restore_status(self, id_: str, state: str) -> None:
         status = {"id": id_, "phase": state, "message": f"{id_} is {state}", "since": self.api.now}
-        self.api.change("EtcdCluster", "a", {"status": {"restore": status}})
+        progress = {**status, "clusterID": "c1" if id_ in self.switched else None}
+        history = [*self.switched, *(request_id + ABANDONED_SUFFIX for request_id in self.refused)]
+        self.api.change("EtcdCluster", "a", {"status": {"restore": progress, "restoreHistory": history}})
 
     @precondition(lambda self: ("EtcdCluster", "ns", "a") in self.api.objects)
     @rule()
@@ -173,31 +166,20 @@ class Restores(RuleBasedStateMachine):
         """Advance the requested or running operation by one step."""
         request = self._request()
         status = self.api.named("EtcdCluster", "a")["status"].get("restore") or {"id": "", "phase": ""}
-        if status["phase"] == "Starting":
-            self._set_restore_status(status["id"], "Completed")
-        elif status["phase"] == "RollingBack" and request and request["id"] == status["id"]:
-            self._set_restore_status(status["id"], "RolledBack")
-        elif request is None:
-            if status["phase"] in ("Staging", "Stopping", "RollingBack"):
-                last = self.switched[-1] if self.switched else ""
-                self._set_restore_status(last, "Completed") if last else self.api.change(
-                    "EtcdCluster", "a", {"status": {"restore": None}}
-                )
-        elif request.get("rollback"):
-            self._advance_rollback(request["id"], status)
-        elif request["id"] not in self.switched:
+        last = self.switched[-1] if self.switched else ""
+        if request is None or request["id"] in self.switched:
+            if status["id"] and last:
+                self._set_restore_status(request["id"] if request else last, "Completed")
+            else:
+                self.api.change("EtcdCluster", "a", {"status": {"restore": None}})
+        elif "location" not in request and request.get("beforeRestore") != restore_name_of(last):
+            self.refused.add(request["id"])
+            self._set_restore_status(request["id"], "Failed")
+        else:
             state = NEXT.get(status["phase"], "Staging") if status["id"] == request["id"] else "Staging"
             if state == "Starting":
                 self.switched.append(request["id"])
             self._set_restore_status(request["id"], state)
-
-    def _advance_rollback(self, id_: str, status: Manifest) -> None:
-        if id_ not in self.switched:
-            self._set_restore_status(id_, "RolledBack")
-        elif self.switched[-1] != id_:
-            self._set_restore_status(id_, "Failed")
-        elif status["id"] != id_ or status["phase"] != "RolledBack":
-            self._set_restore_status(id_, "RollingBack")
 
     # --- Invariants
 
@@ -229,7 +211,7 @@ class Restores(RuleBasedStateMachine):
         left = [restore for name in NAMES if (restore := self._get_restore(name))]
         assert self._request() is None, left
         for restore in left:
-            assert restore["status"]["phase"] in (*FINISHED_RESTORE_PHASES, "Canceled"), restore
+            assert restore["status"]["phase"] in FINISHED_RESTORE_PHASES, restore
 
 
 TestRestores = Restores.TestCase

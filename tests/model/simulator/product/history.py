@@ -79,7 +79,7 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     ),
     "a completed key restore": lambda scene: scene.names("EtcdKeyRestore", "Completed"),
     "a failed restore": lambda scene: scene.names("EtcdRestore", "Failed"),
-    "a completed rollback": lambda scene: scene.names("EtcdRestore", "RolledBack"),
+    "a completed rollback": lambda scene: scene.status.get("restore", {}).get("rollback"),
     "a completed recovery": lambda scene: scene.status.get("recovery", {}).get("phase") == "Completed",
     "a cluster from a backup": lambda scene: scene.status.get("restore", {}).get("id") == "bootstrap",
     "stored writes that a rollback has lost": lambda scene: any(scene.world.ledger.rolled_back_in.values()),

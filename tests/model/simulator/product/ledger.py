@@ -11,7 +11,7 @@ from datetime import datetime
 
 @dataclass(kw_only=True)
 class RestoreIntent:
-    """The situation in which the user last requested a restore or its rollback.
+    """The situation in which the user last requested a restore.
 
     Attributes:
         cluster_uid: The EtcdCluster at that time, or "" if there was none.
@@ -47,8 +47,8 @@ class Ledger:
     #: The keys that an EtcdCluster with this name must serve, and those that a tenant's API server must see.
     of_cluster: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     of_tenant: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
-    #: By request ID and whether it is a rollback.
-    restores: dict[tuple[str, bool], RestoreIntent] = field(default_factory=dict)
+    #: By request ID.
+    restores: dict[str, RestoreIntent] = field(default_factory=dict)
     #: By the UID of an EtcdKeyRestore, when the user confirmed its preview, and the cluster's keys at that time.
     key_restores: dict[str, tuple[datetime, frozenset[str]]] = field(default_factory=dict)
     #: The clusters whose `spec.bootstrap.from` the user has chosen since a cluster of that name last had a leader.

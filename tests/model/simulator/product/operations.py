@@ -284,13 +284,15 @@ def _have_restore(scene: Scene) -> None:
     _restore(scene)
 
 
-def _set_rollback(*, wanted: bool) -> Action:
-    def act(scene: Scene) -> None:
-        restores = scene.objects("EtcdRestore")
-        for raw in sorted(restores, key=lambda restore: restore["metadata"]["creationTimestamp"])[-1:]:
-            scene.world.user.edit("EtcdRestore", raw["metadata"]["name"], rollback=wanted)
-
-    return act
+def _roll_back(scene: Scene) -> None:
+    """Usually undo the newest EtcdRestore, which may be running, failed, deleted, or a rollback itself."""
+    restores = sorted(scene.objects("EtcdRestore"), key=lambda restore: restore["metadata"]["creationTimestamp"])
+    if not restores:
+        return
+    undone = (restores[-1] if scene.chance(0.8) else scene.random.choice(restores))["metadata"]["name"]
+    if scene.chance(0.2):
+        scene.world.user.delete("EtcdRestore", undone)
+    scene.world.user.roll_back(undone, scene.new_name("rollback"), safetySnapshot=scene.chance(0.7))
 
 
 def _delete_unfinished(kind: str) -> Action:
@@ -480,7 +482,7 @@ OPERATIONS: dict[str, Operation] = {
         start=_recover_point_in_time,
         revert=_delete_unfinished("EtcdRestore"),
         is_active=lambda scene: any(
-            "backupRef" not in raw["spec"]["from"]
+            raw["spec"]["from"].keys().isdisjoint({"backupRef", "beforeRestore"})
             and raw.get("status", {}).get("phase") not in (None, *FINISHED_RESTORE_PHASES)
             for raw in scene.objects("EtcdRestore")
         ),
@@ -495,9 +497,13 @@ OPERATIONS: dict[str, Operation] = {
     ),
     "rollback": Operation(
         prepare=_have_restore,
-        start=_set_rollback(wanted=True),
-        revert=_set_rollback(wanted=False),
-        is_active=lambda scene: scene.names("EtcdRestore", "RollingBack"),
+        start=_roll_back,
+        revert=_delete_unfinished("EtcdRestore"),
+        is_active=lambda scene: any(
+            "beforeRestore" in raw["spec"]["from"]
+            and raw.get("status", {}).get("phase") not in (None, *FINISHED_RESTORE_PHASES)
+            for raw in scene.objects("EtcdRestore")
+        ),
     ),
     "recovery": Operation(
         prepare=_have_three_members,

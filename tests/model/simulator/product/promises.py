@@ -165,7 +165,7 @@ class Promises:
 
     def _is_copy_of_source(self, data: Data) -> bool:
         request = self._staged_for.get(data.cluster_id)
-        return request is not None and request.for_migration and not request.rollback
+        return request is not None and request.for_migration and not request.before_restore
 
     def check_certificate_copies(self) -> None:
         """Check that an API server with an unsupported flag has the current certificate. The operator must be idle."""
@@ -231,7 +231,7 @@ class Promises:
         )
 
     def _check_restore_consent(self, cluster: str, request: RestoreRequest, lost: Set[str]) -> None:
-        intent = self._ledger.restores.get((request.id, request.rollback))
+        intent = self._ledger.restores.get(request.id)
         if intent is None:
             require(3, not lost, f"nobody requested {request.id}, which lost {_some(lost)}")
             return
@@ -383,7 +383,7 @@ class Promises:
 
     def _note_first_reconcile(self, raw: Manifest) -> None:
         restore = EtcdRestore.model_validate(raw)
-        intent = self._ledger.restores.get((restore.request_id, False))
+        intent = self._ledger.restores.get(restore.request_id)
         if intent is not None and intent.needs_safety_snapshot is None:
             is_available = self._world.leader(cluster_of(restore.metadata.name)) is not None
             intent.needs_safety_snapshot = restore.spec.safety_snapshot and is_available
@@ -494,8 +494,8 @@ class Promises:
 
     def _check_ready_restore(self, raw: Manifest) -> None:
         restore = EtcdRestore.model_validate(raw)
-        intent = self._ledger.restores.get((restore.request_id, False))
-        if intent is not None and not restore.spec.rollback:
+        intent = self._ledger.restores.get(restore.request_id)
+        if intent is not None:
             require(2, intent.has_run, f"restore {restore.metadata.name} is Ready, but did not run")
 
     def _check_ready_key_restore(self, raw: Manifest) -> None:

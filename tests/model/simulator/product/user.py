@@ -178,9 +178,9 @@ class User:
                 restore = EtcdRestore.model_validate(raw)
                 uid = (self._store.get("EtcdCluster", cluster) or {"metadata": {"uid": ""}})["metadata"]["uid"]
                 intent = RestoreIntent(requested_at=self._world.now, cluster_uid=uid, keys=keys)
-                previous = self._ledger.restores.get((restore.request_id, restore.spec.rollback))
+                previous = self._ledger.restores.get(restore.request_id)
                 intent.has_run = not is_new and previous is not None and previous.has_run
-                self._ledger.restores[restore.request_id, restore.spec.rollback] = intent
+                self._ledger.restores[restore.request_id] = intent
 
     def _record_deletion_policy(self, cluster: Manifest, *, is_deleted: bool) -> None:
         name = cluster["metadata"]["name"]
@@ -320,6 +320,13 @@ class User:
         if kind == "EtcdRestore":
             self.record_choice(cluster, source)
         self.create(kind, name, {"clusterRef": {"name": cluster}, **self._source_fields(cluster, source), **fields})
+
+    def roll_back(self, restore: str, name: str = "", **fields: Any) -> str:
+        """Create the EtcdRestore that undoes another one, and return its name."""
+        name = name or f"{restore}-undo"
+        spec = {"clusterRef": {"name": cluster_of(restore)}, "from": {"beforeRestore": restore}, **fields}
+        self.create("EtcdRestore", name, spec)
+        return name
 
     def record_choice(self, cluster: str, source: Manifest) -> None:
         if "revision" in source and (stored := self._world.bucket.backups.get(source.get("name", ""))):

@@ -16,7 +16,7 @@ from support.manifests import is_terminating
 #: Step lengths in seconds that add up to more than the longest deadline of a wait, which is 30 minutes.
 _STEPS_PAST_ALL_DEADLINES = (1, 1, 5, 30, 30, 60, 60, 120, 300, 300, 600, 600, 5, 5, 30)
 #: The phases in which an object waits for nothing, although it is not Ready.
-_FINAL_PHASES = {"Completed", "Failed", "RolledBack", "Hibernated"}
+_FINAL_PHASES = {"Completed", "Failed", "Hibernated"}
 
 
 def check_waits(world: ProductWorld) -> None:
@@ -42,7 +42,7 @@ def check_waits(world: ProductWorld) -> None:
 
 def _is_waiting(raw: Manifest) -> bool:
     view = KubeObject(raw)
-    has_ended = view.status.get("phase") in _FINAL_PHASES or view.status.get("rollback") == "Rejected"
+    has_ended = view.status.get("phase") in _FINAL_PHASES
     is_canceled_cutover = view.kind == "EtcdMigration" and view.status.get("phase") == "Canceled"
     return is_terminating(raw) or not (view.is_ready or has_ended or is_canceled_cutover)
 

@@ -167,7 +167,8 @@ class Migration:
         self.tenant.is_open = True
 
     def cancel(self) -> None:
-        self.set_target(fenced=False, restore="RolledBack")
+        self.set_target(fenced=False, restore="Completed")
+        self.cluster["status"]["restore"]["rollback"] = True
         self.tenant.is_fenced = False
 
     def delete(self) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from etcd_operator.api.base import MIGRATION_UID, ObjectMeta
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, ApiServerBinding, BindingMigration
-from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, ROLLBACK_FAILED, RestoreRequest
+from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
@@ -27,7 +27,6 @@ from etcd_operator.controllers.migration.plan.verify import MAX_PROOF_AGE, MAX_V
 from etcd_operator.controllers.migration.resources import encode_secret_data
 from etcd_operator.controllers.migration.state import Observation, TargetReport, attempt_fence_id, belongs_to
 from etcd_operator.controllers.migration.status import build_status
-from etcd_operator.core.backup.restore_history import request_key
 from etcd_operator.core.confirmation import Unconfirmed, new_confirmation_id
 from etcd_operator.core.etcd.fence import fence_alarm
 from etcd_operator.core.etcd.model import Endpoint
@@ -150,12 +149,13 @@ def make_migration(phase: str, changes: Changes) -> EtcdMigration:
     return EtcdMigration.model_validate(merged(MIGRATION | {"status": status}, patch))
 
 
-def make_cluster(request_id: str, changes: Changes) -> EtcdCluster | None:
+def make_cluster(observed: Observation, changes: Changes) -> EtcdCluster | None:
     if changes["cluster"] is None:
         return None
     status = conditions("Ready")["status"] | {"clusterID": EMPTY_ID, "endpoints": {"members": ["https://a-0:2379"]}}
-    status["restoreHistory"] = [request_key(request_id, rollback=entry == "rollback") for entry in changes["history"]]
+    status["restoreHistory"] = [observed.request_id(rollback=entry == "rollback") for entry in changes["history"]]
     if changes["progress"] is not None:
+        request_id = observed.request_id(rollback=changes.get("reports_rollback", False))
         progress = {"id": request_id, "phase": "Completed", "clusterID": COPY_ID, "message": "", "since": NOW}
         status["restore"] = progress | changes["progress"]
     raw = {
@@ -176,6 +176,7 @@ def make_binding(observed: Observation, instructions: BindingMigration, patch: M
 #: A target whose members serve the fenced copy.
 RESTORED: Changes = {"target": COPY, "history": ["restore"], "progress": {}, "restore": {}}
 ROLLED_BACK: Changes = {"history": ["restore", "rollback"]}
+ROLLBACK = {"spec": {"from": {"beforeRestore": "m-one", "store": None, "name": None}}}
 PHASE_DEFAULTS: dict[str, Changes] = {
     "Checking": {"target": unfenced(EMPTY)},
     "Preparing": {"restore": {}, "target_pods": pods(Purpose.RESTORE, None)},
@@ -207,14 +208,14 @@ def observe(phase: str, **given: Any) -> Observation:
         claim=Claim({"metadata": {"name": "m-one", "uid": "uid-claim"}}),
     )
     steps = withdraw_lift_command(observed) if phase == "Switching" else record_lift_command(observed, observed.source)
-    fields: Changes = {"record": written_record(steps), "cluster": make_cluster(observed.request_id, changes)}
+    fields: Changes = {"record": written_record(steps), "cluster": make_cluster(observed, changes)}
     if changes["restore"] is not None:
         restore = observed.builder.restore(observed.attempt) | {"status": {"phase": "Staging"}}
         fields["restore"] = EtcdRestore.model_validate(merged(restore, changes["restore"]))
     if observed.migration.spec.kubeadm and changes["binding"] is not None:
         instructions = changes.get("instructions") or standby_instructions(observed, SOURCE_ID)
         fields["binding"] = make_binding(observed, instructions, changes["binding"])
-    used = "metadata spec status attempt cluster progress history restore binding instructions"
+    used = "reports_rollback metadata spec status attempt cluster progress history restore binding instructions"
     return replace(observed, **fields | {key: changes[key] for key in changes.keys() - used.split()})
 
 
@@ -440,7 +441,6 @@ def test_copy_needs_a_snapshot_and_a_fenced_target(changes: Changes, expected: l
         ({"progress": {"phase": "Starting"}}, []),
         ({"progress": {"id": "another"}}, []),
         ({"progress": {"phase": "Failed"}}, cancels("RestoreFailed")),
-        ({"restore": {"spec": {"rollback": True}}}, cancels("RestoreFailed")),
         (ROLLED_BACK, cancels("RestoreFailed")),
         (EXPIRED_PROOF, [START_VERIFY]),
         ({"pods": pods(Purpose.MIGRATION_VERIFY, VERIFIED, None)}, []),
@@ -494,7 +494,7 @@ def test_node_agents_must_confirm_the_fence_after_the_verification(changes: Chan
         ({"status": {"verification": {"clusterID": OTHER_ID}}}, ["Switching"]),
         ({"record": observe("Verifying").record}, [WRITE_RECORD]),
         ({"cluster": TERMINATING}, cancels("TargetChanged")),
-        ({"restore": {"spec": {"rollback": True}}}, cancels("RestoreFailed")),
+        (ROLLED_BACK, cancels("RestoreFailed")),
         ({"pods": pods(Purpose.MIGRATION_VERIFY, MISMATCH)}, cancels("VerificationFailed")),
     ],
 )
@@ -523,7 +523,7 @@ def test_switch_is_not_canceled_if_the_target_may_have_accepted_writes(changes: 
     "evidence",
     [
         {"target": unfenced(COPY)},
-        {"target": replace(unfenced(COPY), keys=5), "progress": {"phase": "RollingBack"}},
+        {"target": replace(unfenced(COPY), keys=5), "progress": {"phase": "Staging"}, "reports_rollback": True},
         {"pods": pods(Purpose.MIGRATION_VERIFY, NOT_FENCED)},
         {"pods": pods(Purpose.MIGRATION_VERIFY, NOT_FENCED), "target": None},
     ],
@@ -540,7 +540,11 @@ def test_source_stays_fenced_once_someone_has_opened_the_copy(evidence: Changes)
     [{"progress": None}, {"history": []}, ROLLED_BACK, {"target": unfenced(COPY)}, {"target": replace(COPY, keys=5)}],
 )
 def test_other_data_is_not_taken_for_an_open_copy_during_a_rollback(changes: Changes) -> None:
-    base: Changes = RESTORED | {"target": replace(unfenced(COPY), keys=5), "progress": {"phase": "RollingBack"}}
+    base: Changes = RESTORED | {
+        "target": replace(unfenced(COPY), keys=5),
+        "progress": {"phase": "Staging"},
+        "reports_rollback": True,
+    }
     assert observe("Canceling", **base).is_copy_open
     assert not observe("Canceling", **base | changes).is_copy_open
 
@@ -555,7 +559,7 @@ def test_pod_that_may_have_seen_other_data_does_not_prove_an_open_copy(phase: st
     assert not observe(phase, **base | changes).is_copy_open
 
 
-@pytest.mark.parametrize("changes", [ROLLED_BACK, {"progress": {"phase": "Failed", "reason": ROLLBACK_FAILED}}])
+@pytest.mark.parametrize("changes", [ROLLED_BACK, {"progress": {"phase": "Failed"}, "reports_rollback": True}])
 def test_cluster_id_of_a_rollback_is_not_that_of_the_copy(changes: Changes) -> None:
     assert observe("Verifying").copy_cluster_id == COPY_ID
     assert observe("Verifying", **changes).copy_cluster_id is None
@@ -595,9 +599,9 @@ def test_migration_completes_only_after_the_api_servers_have_switched(changes: C
         ({"target": None}, []),
         ({"unreadable": UNREADABLE}, []),
         ({"restore": {}}, ["delete EtcdRestore m-one"]),
-        ({"cluster": requesting(observe("Canceling").request_id)}, []),
+        *(({"cluster": requesting(observe("Canceling").request_id(rollback=flag))}, []) for flag in (False, True)),
         *(({"progress": {"phase": phase}}, []) for phase in ("Staging", "Stopping", "Starting")),
-        ({"progress": {"phase": "RollingBack"}, **ROLLED_BACK}, []),
+        ({"progress": {"phase": "Starting"}, "reports_rollback": True, **ROLLED_BACK}, []),
         ({"history": ["restore"]}, ["create EtcdRestore m-one"]),
         ({"attempt": {**LIFTED, "targetClusterID": None}}, [DELETE_CLAIM]),
     ],
@@ -611,22 +615,22 @@ def test_cancellation_opens_only_a_target_that_is_empty_and_stays_empty(changes:
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"progress": {"id": "another"}, "target": unfenced(EMPTY)}, ["delete EtcdRestore m-one"]),
-        (ROLLED_BACK, ["delete EtcdRestore m-one"]),
+        ({"progress": {"id": "another"}, "target": unfenced(EMPTY)}, [DELETE_CLAIM]),
+        ({"restore": ROLLBACK, **ROLLED_BACK}, ["delete EtcdRestore m-one"]),
+        ({"restore": {}}, ["delete EtcdRestore m-one"]),
         ({"restore": TERMINATING}, []),
-        ({"restore": {"spec": {"rollback": True}}}, []),
-        ({"restore": {"status": {"phase": "Pending"}}}, []),
+        ({"restore": ROLLBACK}, []),
     ],
 )
 def test_cancellation_rolls_back_only_its_own_restore_and_only_once(changes: Changes, expected: list[str]) -> None:
-    base: Changes = RESTORED | {"attempt": LIFTED, "record": None}
-    assert outcome(observe("Canceling", **base)) == ["patch EtcdRestore m-one"]
+    base: Changes = RESTORED | {"attempt": LIFTED, "record": None, "restore": None}
+    assert outcome(observe("Canceling", **base)) == ["create EtcdRestore m-one"]
     assert outcome(observe("Canceling", **base | changes)) == expected
 
 
 @pytest.mark.parametrize("changes", [{"progress": None, "target": None}, {"target": unfenced(EMPTY)}])
 def test_copy_is_not_assumed_to_be_replaced(changes: Changes) -> None:
-    assert "patch EtcdRestore m-one" in outcome(observe("Canceling", **RESTORED | changes))
+    assert "create EtcdRestore m-one" in outcome(observe("Canceling", **RESTORED | {"restore": None} | changes))
 
 
 def test_cancellation_leaves_a_source_alone_that_it_never_fenced() -> None:
@@ -749,7 +753,7 @@ def test_source_is_not_checked_with_incomplete_inputs(changes: Changes) -> None:
 
 
 def test_own_fence_and_restore_do_not_block_the_preparation() -> None:
-    cluster = requesting(observe("Preparing").request_id) | conditions("Ready", "False")
+    cluster = requesting(observe("Preparing").request_id()) | conditions("Ready", "False")
     assert outcome(checked("Preparing", {}, cluster=cluster)) == ["Copying"]
 
 

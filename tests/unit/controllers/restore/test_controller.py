@@ -274,65 +274,23 @@ def test_restore_can_be_deleted_without_cluster(world: World) -> None:
     assert ("EtcdRestore", "ns", "back") not in world.objects
 
 
-def test_rollback_is_requested_and_completes(world: World) -> None:
+def test_rollback_is_woken_when_its_restore_reports_the_switch(world: World) -> None:
     world.run_until_requested()
-    world.progress("Completed")
+    world.progress("Starting", clusterID="c1")
+    world.change("EtcdCluster", "a", {"status": {"restoreHistory": [REQUEST_ID]}})
+    spec = {"clusterRef": {"name": "a"}, "from": {"beforeRestore": "back"}, "safetySnapshot": False}
+    world.put({**manifest(), "metadata": {"name": "undo"}, "spec": spec})
+    world.settle("undo")
+    assert world.request()["id"] == REQUEST_ID
+    assert list(world.controller.dependents(Key("EtcdRestore", "ns", "back"))) == [Key("EtcdRestore", "ns", "undo")]
     world.settle()
-    world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
-    world.settle()
-    expires_at = "2026-11-21T09:30:00Z"
-    assert world.request() == {"id": REQUEST_ID, "rollback": True, "forMigration": False, "expiresAt": expires_at}
-    for state in ("RollingBack", "RolledBack"):
-        world.progress(state)
-        world.settle()
-        assert world.status()["phase"] == state
-    world.writes.clear()
-    world.settle()
-    assert (world.writes, world.request()) == ([], None)
-
-
-def test_rollback_can_be_canceled_before_cutover(world: World) -> None:
-    world.run_until_requested()
-    world.progress("Completed")
-    world.settle()
-    world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
-    world.settle()
-    world.progress("RollingBack")
-    world.settle()
-    world.change("EtcdRestore", "back", {"spec": {"rollback": False}})
-    world.settle()
-    assert world.request() is None
-    world.progress("Completed")
-    world.settle()
-    assert (world.status()["phase"], world.request()) == ("Completed", None)
-
-
-def test_refused_rollback_names_safety_snapshot_and_is_not_retried(world: World) -> None:
-    world.run_until_requested()
-    world.progress("Completed")
-    world.settle()
-    world.change("EtcdCluster", "a", {"status": {"clusterID": "c2"}})
-    world.change("EtcdRestore", "back", {"metadata": {"generation": 2}, "spec": {"rollback": True}})
-    world.settle()
-    world.progress("Failed", reason="RollbackFailed")
-    world.settle()
-    assert (world.status()["phase"], world.status()["conditions"][1]["reason"]) == ("Completed", "CannotRollBack")
-    assert f"restore EtcdBackup {world.snapshot()}." in world.status()["conditions"][1]["message"]
-    assert world.request() is None
-    world.writes.clear()
-    world.settle()
-    assert world.writes == []
+    world.settle("undo")
+    assert world.request()["beforeRestore"] == "back"
 
 
 @pytest.mark.parametrize("reason", ["RecordUnreadable", "CopiedData"])
-@pytest.mark.parametrize("rollback", [False, True])
-def test_restore_reports_a_blocked_cluster_and_resumes(world: World, reason: str, rollback: bool) -> None:
+def test_restore_reports_a_blocked_cluster_and_resumes(world: World, reason: str) -> None:
     world.change("EtcdRestore", "back", {"spec": {"safetySnapshot": False}})
-    if rollback:
-        world.settle()
-        world.progress("Completed")
-        world.settle()
-        world.change("EtcdRestore", "back", {"spec": {"rollback": True}})
     (available,) = world.named("EtcdCluster", "a")["status"]["conditions"]
     blocked = {**available, "type": "Degraded", "reason": reason, "message": "the cause"}
     world.change("EtcdCluster", "a", {"status": {"conditions": [available, blocked]}})
@@ -345,32 +303,8 @@ def test_restore_reports_a_blocked_cluster_and_resumes(world: World, reason: str
     )
     world.change("EtcdCluster", "a", {"status": {"conditions": [available]}})
     world.settle()
-    assert world.request()["rollback"] is rollback
+    assert world.request()["id"] == REQUEST_ID
     assert world.status()["conditions"][1]["status"] == "False"
-
-
-@pytest.mark.parametrize(("outcome", "before", "after"), [("RolledBack", "True", "False"), ("Failed", "False", "True")])
-def test_ready_follows_spec_after_rollback_ends(world: World, outcome: str, before: str, after: str) -> None:
-    def set_rollback(rollback: bool, generation: int) -> None:
-        world.change("EtcdRestore", "back", {"metadata": {"generation": generation}, "spec": {"rollback": rollback}})
-        world.settle()
-
-    def ready() -> tuple[str, int]:
-        condition = world.status()["conditions"][2]
-        return condition["status"], condition["observedGeneration"]
-
-    world.run_until_requested()
-    world.progress("Completed")
-    world.settle()
-    assert ready() == ("True", 1)
-    set_rollback(True, generation=2)
-    assert ready() == ("False", 2)
-    world.progress(outcome, reason="RollbackFailed" if outcome == "Failed" else "")
-    world.settle()
-    assert ready() == (before, 2)
-    set_rollback(False, generation=3)
-    assert ready() == (after, 3)
-    assert (world.request(), world.status()["conditions"][1]["status"]) == (None, "False")
 
 
 @pytest.mark.parametrize("phase", ["Completed", "Failed"])

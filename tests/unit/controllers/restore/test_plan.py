@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from etcd_operator.api.backup import EtcdBackup
-from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION, RestoreRequest
+from etcd_operator.api.cluster.restore import RestoreRequest
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupScheduleSpec
@@ -22,11 +22,12 @@ from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Create, MergePatch, Plan
 from support.encryption import RECIPIENT
 from support.merge_patch import merged
-from support.restores import LONG_AGO, NOW, REQUEST_ID, SOURCE, cluster, restore_observation, safety_snapshot
+from support.restores import LONG_AGO, NOW, REQUEST_ID, SOURCE, cluster, manifest, restore_observation, safety_snapshot
 
 GOOD_SNAPSHOT = safety_snapshot(name="back-before-x", phase="Completed", message="")
 BACKUP_RUNNING = Problem(reason="WaitingForBackup", message="m")
-RESTORE_REQUEST = {"rollback": False}
+EARLIER_ID = "one-0123abcd"
+RESTORE_REQUEST: Manifest = {}
 CONDITION = {"type": "Restored", "status": "False", "reason": "Failed", "message": "Cluster progress. More details."}
 CONDITION |= {"lastTransitionTime": "2026-11-21T08:59:00Z"}
 
@@ -60,15 +61,15 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
-@pytest.mark.parametrize(
-    ("state", "message"),
-    [("Failed", "Cluster progress."), ("", "The restore or its rollback did not complete. Check the cluster's data.")],
-)
-def test_failure_is_reported_again_when_a_rejected_rollback_is_unset(state: str, message: str) -> None:
-    rejection = {**CONDITION, "reason": "CannotRollBack", "message": "The cluster was paused."}
-    status = {"phase": "Failed", "rollback": "Rejected", "observedGeneration": 0, "conditions": [rejection]}
-    refreshed = refresh_finished_status(restore_observation(cluster(state=state), status=status))
-    assert (refreshed.phase, refreshed.message, refreshed.rollback) == ("Failed", message, None)
+def test_finished_restore_acknowledges_an_edit_that_its_status_missed() -> None:
+    status = {"phase": "Failed", "message": "The cause.", "observedGeneration": 0, "conditions": [CONDITION]}
+    result = refresh_finished_status(restore_observation(cluster(state="Completed"), status=status))
+    assert (result.phase, result.message, result.conditions[0].message) == (
+        "Failed",
+        "The cause.",
+        CONDITION["message"],
+    )
+    assert (result.observed_generation, result.conditions[0].observed_generation) == (1, 1)
 
 
 @pytest.mark.parametrize(
@@ -178,64 +179,36 @@ def test_safety_snapshot_name_depends_on_cluster_id() -> None:
     assert before.snapshot_name != after.snapshot_name
 
 
-@pytest.mark.parametrize("state", ["", "Staging", "Stopping", "Starting", "Completed", "Failed"])
-def test_rollback_is_requested_in_any_state(state: str) -> None:
-    observed = restore_observation(cluster(state=state, request=RESTORE_REQUEST), rollback=True)
-    request = RestoreRequest(id=REQUEST_ID, rollback=True, expires_at=NOW + timedelta(minutes=30))
-    assert requested(observed) == request
-    stale = {"phase": "Failed", "conditions": [CONDITION]}
-    assert (
-        plan_restore(restore_observation(cluster(state=state, request={"rollback": True}), rollback=True, status=stale))
-        == Plan()
-    )
+def rollback_observation(target: EtcdCluster, **spec: Any) -> Observation:
+    """Build the rollback of the restore `one`."""
+    fields = {"from": {"beforeRestore": "one"}, "safetySnapshot": False, **spec}
+    return restore_observation(target, source=BACKUP_RUNNING, status={"phase": "Pending"}, **fields)
 
 
-def test_rollback_before_restore_requests_nothing() -> None:
-    observed = restore_observation(cluster(), rollback=True)
-    assert reason(observed) == "Canceled"
-    assert build_status(observed, plan_restore(observed).problem).conditions[1].status == "False"
+def test_rollback_is_a_request_of_its_own_with_the_usual_limits() -> None:
+    observed = rollback_observation(with_history(EARLIER_ID))
+    limits = {"expires_at": NOW + timedelta(minutes=30), "cluster_id": "c1"}
+    assert requested(observed) == RestoreRequest(id="back-01274818", before_restore="one", **limits)
 
 
-@pytest.mark.parametrize("state", ["Completed", "RollingBack"])
-def test_canceled_rollback_is_withdrawn(state: str) -> None:
-    (step,) = plan_restore(restore_observation(cluster(state=state, request={"rollback": True}))).steps
-    assert isinstance(step, MergePatch)
-    assert step.body == {"metadata": {"annotations": {RESTORE_ANNOTATION: None}}}
+@pytest.mark.parametrize("history", [(), (f"{EARLIER_ID}/abandoned",), ("one-more-0123abcd",)])
+def test_rollback_of_a_restore_that_did_not_switch_is_refused(history: tuple[str, ...]) -> None:
+    assert reason(rollback_observation(with_history(*history))) == "Refused"
 
 
-def test_refused_rollback_leaves_restore_done() -> None:
-    done = {"phase": "Completed", "source": SOURCE.model_dump(by_alias=True, mode="json")}
-    observed = restore_observation(
-        cluster(state="Failed", failure="RollbackFailed", request={"rollback": True}), rollback=True, status=done
-    )
-    assert reason(observed) == "CannotRollBack"
-    result = build_status(observed, plan_restore(observed).problem)
-    assert (result.phase, result.conditions[0].status, result.conditions[1].status) == ("Completed", "True", "True")
-
-
-@pytest.mark.parametrize("intermediate", ["Pending", "RollingBack"])
-def test_refused_rollback_ends_from_any_intermediate_state(intermediate: str) -> None:
-    """Otherwise its request stays on the EtcdCluster, and every other restore waits for it."""
-    status: dict[str, Any] = {"phase": intermediate, "completedAt": "2026-11-21T08:59:00Z"}
-    status |= {"source": SOURCE.model_dump(by_alias=True, mode="json")}
-    observed = restore_observation(
-        cluster(state="Failed", failure="RollbackFailed", request={"rollback": True}), rollback=True, status=status
-    )
-    result = build_status(observed, plan_restore(observed).problem)
-    assert result.phase == "Completed"
-    assert observed.restore.model_copy(update={"status": result}).is_finished
-
-
-def test_unreported_restore_failure_is_not_a_rejected_rollback() -> None:
-    failed = cluster(state="Failed", failure="RestoreFailed", request={"rollback": True})
-    assert plan_restore(restore_observation(failed, rollback=True)) == Plan()
-
-
-def test_rollback_waits_for_another_restore() -> None:
-    assert (
-        reason(restore_observation(cluster(state="Completed"), rollback=True, blocking_restore="EtcdRestore other"))
-        == "WaitingForOtherRestore"
-    )
+@pytest.mark.parametrize(
+    ("fields", "is_blocking"),
+    [
+        ({"status": {"phase": "Starting"}}, False),
+        ({"status": {"phase": "Stopping"}}, True),
+        ({"status": {"phase": "Starting"}, "for_migration": True}, True),
+        (None, False),
+    ],
+)
+def test_rollback_overtakes_only_a_restore_that_reported_its_switch(fields: Manifest | None, is_blocking: bool) -> None:
+    observed = rollback_observation(cluster(state="Starting", of=EARLIER_ID, request={}))
+    restores = {EARLIER_ID: EtcdRestore.model_validate(manifest(**fields))} if fields else {}
+    assert bool(describe_blocking_restore(observed, (EARLIER_ID,), restores)) == is_blocking
 
 
 @pytest.mark.parametrize(
@@ -244,7 +217,7 @@ def test_rollback_waits_for_another_restore() -> None:
         (
             restore_observation(cluster(state="Completed")),
             "Completed",
-            "Cluster progress. To return to the previous data, set spec.rollback to true.",
+            "Cluster progress. To undo this, create an EtcdRestore with from.beforeRestore: back.",
         ),
         (restore_observation(cluster(state="Completed"), for_migration=True), "Completed", "Cluster progress."),
         (restore_observation(cluster(state="Failed")), "Failed", "Cluster progress."),
@@ -271,7 +244,7 @@ def test_completion_time_comes_from_cluster_and_persists() -> None:
     observed = restore_observation(cluster(state="Completed"))
     result: dict[str, Any] = build_status(observed, None).model_dump(by_alias=True, mode="json")
     assert result["completedAt"] == "2026-11-21T08:59:00Z"
-    assert build_status(restore_observation(cluster(state="RolledBack"), status=result), None).completed_at is not None
+    assert build_status(restore_observation(cluster(), status=result), None).completed_at is not None
 
 
 def test_restore_deleted_after_cutover_does_not_block_others() -> None:
@@ -319,43 +292,25 @@ def test_stalled_safety_snapshot_sets_degraded(state: str, backup_reason: str, s
     assert ("The cause. To continue without a safety snapshot" in result.conditions[1].message) == degraded
 
 
-@pytest.mark.parametrize("rollback", [False, True])
-@pytest.mark.parametrize("phase", ["", "Staging", "Starting", "Completed", "Failed", "RollingBack", "RolledBack"])
-def test_ready_requires_the_requested_outcome(phase: str, rollback: bool) -> None:
-    observed = restore_observation(cluster(state=phase, request={"rollback": rollback}), rollback=rollback)
+@pytest.mark.parametrize("phase", ["", "Staging", "Starting", "Completed", "Failed"])
+def test_only_a_completed_restore_is_ready(phase: str) -> None:
+    observed = restore_observation(cluster(state=phase, request={}))
     ready = build_status(observed, plan_restore(observed).problem).conditions[2]
-    expected = (phase, rollback) in (("Completed", False), ("RolledBack", True))
-    assert (ready.type, ready.status, ready.observed_generation) == ("Ready", str(expected), 1)
+    assert (ready.type, ready.status, ready.observed_generation) == ("Ready", str(phase == "Completed"), 1)
 
 
-@pytest.mark.parametrize("rollback", [False, True])
 @pytest.mark.parametrize(
     ("suffixes", "cluster_phase"),
-    [([""], ""), ([""], "Completed"), ([""], "Failed"), (["", "/rollback"], "RolledBack"), (["/abandoned"], "")],
+    [([""], ""), ([""], "Completed"), ([""], "Failed"), (["/abandoned"], "")],
 )
-def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], cluster_phase: str, rollback: bool) -> None:
+def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], cluster_phase: str) -> None:
     history = [REQUEST_ID + suffix for suffix in suffixes]
     target = changed(cluster(state=cluster_phase), status={"restoreHistory": history})
-    observed = restore_observation(target, status={}, rollback=rollback)
+    observed = restore_observation(target, status={})
     result = build_status(observed, plan_restore(observed).problem)
     conditions = {condition.type: condition.status for condition in result.conditions}
     assert (result.phase, conditions) == ("Skipped", {"Restored": "False", "Degraded": "False", "Ready": "False"})
     assert observed.restore.model_copy(update={"status": result}).is_finished
-
-
-def test_rollback_failure_after_cutover_is_not_reported_as_restored() -> None:
-    failure = {"reason": "RollbackFailed", "clusterID": "c3"}
-    target = changed(cluster(state="Failed", request={"rollback": True}), status={"restore": failure})
-    observed = restore_observation(target, rollback=True, status={"phase": "RollingBack", "completedAt": NOW})
-    result = build_status(observed, plan_restore(observed).problem)
-    assert (result.phase, result.conditions[0].status) == ("Failed", "False")
-    assert observed.restore.model_copy(update={"status": result}).is_finished
-
-
-def test_rejected_rollback_write_keeps_finished_phase() -> None:
-    observed = restore_observation(cluster(), rollback=True, status={"phase": "Completed"})
-    result = build_status(observed, Problem(reason="RequestRejected", message="Denied."))
-    assert (result.phase, result.conditions[2].status) == ("Completed", "False")
 
 
 @pytest.mark.parametrize(("minutes", "has_advice"), [(0, False), (10, True)])
@@ -402,7 +357,7 @@ MARKED_FINISHED = {"annotations": {FINISHED_REQUEST: REQUEST_ID}}
             "ClusterInactive",
         ),
         (patched(cluster(), metadata=MARKED_FINISHED), "AlreadyFinished"),
-        (patched(with_history(f"{REQUEST_ID}/rollback")), "AlreadyFinished"),
+        (patched(with_history(REQUEST_ID)), "AlreadyFinished"),
     ],
 )
 def test_restore_is_not_submitted_after_its_consent_has_lapsed(observed: Observation, expected: str) -> None:
@@ -416,7 +371,6 @@ def test_restore_is_not_submitted_after_its_consent_has_lapsed(observed: Observa
         (cluster(request=RESTORE_REQUEST), {}),
         (cluster(state="Starting"), {}),
         (with_history(REQUEST_ID), {}),
-        (cluster(), {"spec": {"rollback": True}}),
         (cluster(), {"status": {"forMigration": True}}),
         (cluster(), {"status": {"completedAt": LONG_AGO}}),
     ],
@@ -426,33 +380,6 @@ def test_restore_that_may_have_changed_data_is_not_refused(target: EtcdCluster, 
     for check in (check_expiry, check_same_data, check_cluster_active):
         assert check(patched(changed(cluster(), **lapsed), metadata=OLD))
         assert check(patched(changed(target, **lapsed), metadata=OLD, **patch)) is None
-
-
-def test_rollback_has_its_own_deadline_that_is_not_extended() -> None:
-    rollback = {"metadata": OLD, "spec": {"rollback": True}}
-    target = cluster(state="Completed")
-    assert requested(patched(target, **rollback)).expires_at == NOW + timedelta(minutes=30)
-    assert requested(patched(target, **rollback, status={"expiresAt": NOW})).expires_at == NOW
-
-
-def test_rollback_of_a_submitted_restore_waits_for_another_one() -> None:
-    observed = patched(cluster(request=RESTORE_REQUEST), spec={"rollback": True})
-    assert requested(observed).rollback
-    assert reason(replace(observed, blocking_restore="EtcdRestore other")) == "WaitingForOtherRestore"
-
-
-def test_restore_can_be_canceled_while_the_cluster_is_blocked() -> None:
-    target = cluster(request=RESTORE_REQUEST, reason="RecordUnreadable")
-    assert reason(patched(target)) == "ClusterBlocked"
-    assert requested(patched(target, spec={"rollback": True})).rollback
-
-
-def test_rollback_fails_in_a_cluster_that_was_created_again() -> None:
-    target = cluster(request={"rollback": True})
-    patch = {"spec": {"rollback": True}, "status": {"completedAt": LONG_AGO}}
-    assert plan_restore(patched(target, **patch)) == Plan()
-    recreated = changed(target, status={"restoreHistory": [f"{REQUEST_ID}/abandoned"]})
-    assert reason(patched(recreated, **patch)) == "CannotRollBack"
 
 
 def test_recording_a_failure_does_not_replace_the_request_of_another_restore() -> None:
@@ -468,11 +395,11 @@ def test_recording_a_failure_does_not_replace_the_request_of_another_restore() -
         (cluster(request={}), True),
         (cluster(state="Stopping"), True),
         (cluster(state="Completed", of="earlier"), True),
-        (cluster(state="Completed", request={"rollback": True}), True),
+        (cluster(state="Starting", request={}), True),
     ],
 )
 def test_request_without_an_object_blocks_others_until_it_ends(target: EtcdCluster, is_blocking: bool) -> None:
-    assert bool(describe_blocking_restore(target, (REQUEST_ID,), {})) == is_blocking
+    assert bool(describe_blocking_restore(restore_observation(target), (REQUEST_ID,), {})) == is_blocking
 
 
 def test_safety_snapshot_is_skipped_only_if_every_member_lost_its_data() -> None:
@@ -555,7 +482,6 @@ def test_consent_is_not_judged_before_the_history_is_known() -> None:
         (with_history(REQUEST_ID), {}),
         (cluster(), {"status": {"phase": "Skipped"}}),
         (cluster(), {"status": {"forMigration": True}}),
-        (cluster(), {"spec": {"rollback": True}}),
         (cluster(), {"metadata": MARKED_FINISHED}),
         (cluster(), {"metadata": {"deletionTimestamp": LONG_AGO}}),
     ],

@@ -95,16 +95,15 @@ def test_run_that_waits_for_a_backup_from_the_disaster_does_not_delay_the_base()
     assert plan_run(observed, timetable).steps
 
 
-@pytest.mark.parametrize("phase", ["Starting", "RollingBack"])
 @pytest.mark.parametrize(
     ("switched_to", "available", "is_due"), [("e1", "True", True), ("e1", "False", False), (None, "True", False)]
 )
 def test_restored_data_gets_its_base_as_soon_as_clients_can_write(
-    phase: str, switched_to: str | None, available: str, is_due: bool
+    switched_to: str | None, available: str, is_due: bool
 ) -> None:
     observed = recording_until(200)
     status = as_json(observed.cluster) | {
-        "restore": {"id": "r", "phase": phase, "message": "m", "since": NOW, "clusterID": switched_to},
+        "restore": {"id": "r", "phase": "Starting", "message": "m", "since": NOW, "clusterID": switched_to},
         "conditions": [
             {"type": "Available", "status": available, "reason": "R", "message": "m", "lastTransitionTime": NOW}
         ],

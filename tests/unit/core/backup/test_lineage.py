@@ -8,7 +8,7 @@ from etcd_operator.core.backup.restore_history import validate_history
 
 
 def test_lineage_has_current_former_and_source_ids() -> None:
-    history = ("request", "request/rollback", "other/abandoned", "b/replaced", "a/source")
+    history = ("request", "other/abandoned", "b/replaced", "a/source")
     status = EtcdClusterStatus(bootstrap=Bootstrap(cluster_id="c", id="one"), restore_history=history)
 
     assert cluster_lineage(status) == {"a", "b", "c"}

@@ -6,7 +6,7 @@ from support.catalogs import accepted, backup, forked
 
 
 def test_only_requests_and_ancestors_are_inherited() -> None:
-    requests = ("b-0123abcd", "a-0123abcd/abandoned", "b-0123abcd/rollback")
+    requests = ("b-0123abcd", "a-0123abcd/abandoned")
     bootstraps = ("bootstrap", "bootstrap.0123456789", "bootstrap.0123456789/abandoned")
     history = (*requests, *bootstraps, *forked("a1", 5, "c1", 1, replaced="a1"), *accepted("c1", 2))
     assert inherited_entries(history) == (*requests, "a1/source")

@@ -58,7 +58,7 @@ _REQUIRED_SETTINGS = {
     "allow_shared_prefix": False,
     "stacked_etcd": "Retain",
 }
-_ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting", "RollingBack")
+_ACTIVE_RESTORE_PHASES = ("Staging", "Stopping", "Starting")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -156,10 +156,9 @@ def has_opened(observed: Observation) -> bool:
         return True
     restore = observed.cluster.status.restore if observed.cluster else None
     created_at = observed.binding.metadata.creation_timestamp
-    is_restored = (
-        restore is not None and restore.phase == "Completed" and restore.since >= (created_at or restore.since)
-    )
-    return is_restored and not is_fenced(observed)
+    if restore is None or restore.phase != "Completed" or restore.rollback:
+        return False
+    return restore.since >= (created_at or restore.since) and not is_fenced(observed)
 
 
 def _has_switched(observed: Observation, node: ControlPlaneNode) -> bool:

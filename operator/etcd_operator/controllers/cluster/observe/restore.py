@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
 
+from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
 from etcd_operator.clients.kube.restore_source import (
@@ -14,7 +15,7 @@ from etcd_operator.clients.kube.restore_source import (
     resolve_source,
 )
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import stages_of
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, ClusterRecord, LastRestore
+from etcd_operator.controllers.cluster.resources.records import ClusterRecord, LastRestore
 from etcd_operator.controllers.cluster.state.observation import InitialData, Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
 from etcd_operator.core.backup.damage import staging_failure

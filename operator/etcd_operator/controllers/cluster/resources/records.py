@@ -20,18 +20,15 @@ from typing import Annotated, Any, Literal
 from pydantic import AfterValidator, ConfigDict, Field, JsonValue, NonNegativeInt, RootModel, TypeAdapter, with_config
 from pydantic.alias_generators import to_camel
 
-from etcd_operator.api.cluster.restore import BootstrapSpec
+from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID, BootstrapSpec
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, Origin, request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, Origin
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 from etcd_operator.core.budget import KIB, Budget, check_json
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.kube.views import Pod
-
-#: The request ID that represents `spec.bootstrap.from`.
-BOOTSTRAP_REQUEST_ID = "bootstrap"
 
 
 def hash_bootstrap_source(bootstrap: BootstrapSpec) -> str:
@@ -236,10 +233,6 @@ class PendingRestore:
         The bump is added to the backup's actual revision. Without this limit, each restore could double the revision.
         """
         return self.assumed_revision + MIN_GAP_REVISIONS
-
-    @property
-    def key(self) -> str:
-        return request_key(self.id, rollback=self.rollback)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

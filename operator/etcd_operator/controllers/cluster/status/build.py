@@ -188,7 +188,7 @@ def _helpers(state: ClusterState) -> HelpersStatus | None:
 
 def _restore(state: ClusterState, restore: RestoreProgress | None, outcome: Outcome) -> RestoreProgress | None:
     """Return the progress of the restore, with the rejected write or the member pod that blocks it."""
-    if restore is None or restore.phase in ("Completed", "Failed", "RolledBack", "Skipped"):
+    if restore is None or restore.phase in ("Completed", "Failed", "Skipped"):
         return restore
     if outcome.error is not None:
         return restore.model_copy(update={"message": outcome.error.message, "error": outcome.error.message})

@@ -31,7 +31,6 @@ from etcd_operator.controllers.migration.plan.steps import (
     delete_object,
     delete_resource,
     enter,
-    patch_resource,
 )
 from etcd_operator.controllers.migration.resources import lift_connection, record_name
 from etcd_operator.controllers.migration.state import Observation, has_other_alarm, may_be_fenced
@@ -251,7 +250,7 @@ def _reset_target(observed: Observation) -> Plan | None:
     waiting_for_members = replace(waiting, problem=_find_pause_or_hibernation(observed))
     if cluster and observed.has_loaded_copy and not observed.has_rolled_back and not _is_superseded(observed):
         return replace(waiting, steps=_roll_back(observed), problem=_find_rollback_problem(observed))
-    if progress and observed.has_rolled_back and progress.phase in ("RollingBack", "Starting"):
+    if progress and observed.has_rolled_back and progress.phase == "Starting":
         return waiting_for_members
     if restore:
         # The members may still switch to the copy before the request is withdrawn. A later reconcile then rolls the
@@ -260,7 +259,7 @@ def _reset_target(observed: Observation) -> Plan | None:
     if cluster is None or observed.attempt.target_cluster_id is None:
         return None
     request = RestoreRequest.from_annotations(cluster.metadata.annotations)
-    is_requested = request is not None and request.id == observed.request_id
+    is_requested = request is not None and observed.is_own_request(request.id)
     if is_requested or (progress and progress.phase in ("Staging", "Stopping", "Starting")):
         return waiting_for_members
     if observed.target is None:
@@ -288,24 +287,20 @@ def _delete_restore(restore: EtcdRestore | None) -> tuple[Step, ...]:
 
 
 def _roll_back(observed: Observation) -> tuple[Step, ...]:
-    """Request the rollback, which removes the fence together with the copy."""
+    """Replace the copy's EtcdRestore with its rollback, which removes the fence together with the copy."""
     restore = observed.restore
     if restore is None:
-        # A rollback is requested on the EtcdRestore, so a deleted one is recreated. The target does not restore again,
-        # because its history already has this request.
-        return (Create(manifest=observed.builder.restore(observed.attempt)),)
-    if restore.spec.rollback or restore.metadata.deletion_timestamp or restore.status.phase in (None, "Pending"):
-        return ()
-    return (patch_resource(restore, {"spec": {"rollback": True}}),)
+        return (Create(manifest=observed.builder.restore(observed.attempt, rollback=True)),)
+    return () if restore.spec.from_.before_restore else _delete_restore(restore)
 
 
 def _find_rollback_problem(observed: Observation) -> Problem | None:
     restore, progress = observed.restore, observed.progress
     if problem := _find_pause_or_hibernation(observed):
         return problem
-    if progress and progress.phase == "RollingBack" and progress.error:
+    if progress and progress.phase in ("Staging", "Stopping") and progress.error:
         return _not_reset(observed, progress.error)
-    if restore and restore.status.rollback == "Rejected":
+    if restore and restore.spec.from_.before_restore and restore.status.phase == "Failed":
         retry = f"To retry the rollback, delete EtcdRestore {restore.metadata.name}."
         return _not_reset(observed, sentences(restore.status.message, retry))
     return None

@@ -136,7 +136,7 @@ def describe_restore_failure(observed: Observation) -> str:
     """
     restore, progress = observed.restore, observed.progress
     name = attempt_name(observed.migration, observed.attempt)
-    if observed.has_rolled_back or (restore and restore.spec.rollback):
+    if observed.has_rolled_back:
         return f"EtcdRestore {name} was rolled back."
     if progress and progress.phase == "Failed":
         return f"The restore failed: {progress.error or progress.message}"

@@ -111,7 +111,7 @@ def _describe_unsuitable_spec(cluster: EtcdCluster) -> str:
 
 def _describe_unready_target(observed: Observation, cluster: EtcdCluster) -> str:
     request = RestoreRequest.from_annotations(cluster.metadata.annotations)
-    if request and not (observed.status.phase == "Preparing" and request.id == observed.request_id):
+    if request and not (observed.status.phase == "Preparing" and request.id == observed.request_id()):
         return "It is being restored."
     # The migration also fences the target to keep it empty, which makes it unready.
     own_alarms = {observed.fence} if observed.status.phase == "Preparing" and observed.is_target_fenced else set()

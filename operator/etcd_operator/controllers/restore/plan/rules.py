@@ -9,15 +9,15 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from etcd_operator.api.cluster.reasons import Reason
-from etcd_operator.api.cluster.restore import ROLLBACK_FAILED, RestoreRequest
-from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, RestoreSource
+from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.restore import RestoreSource, restore_name_of
 from etcd_operator.controllers.restore.plan import consent, snapshot
-from etcd_operator.controllers.restore.plan.steps import set_request, submit, withdraw_rollback
+from etcd_operator.controllers.restore.plan.steps import set_request, submit
 from etcd_operator.controllers.restore.state import Observation, is_marked_finished
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, request_for, version_problem
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.backup.store_pod import delete_store_pod
 from etcd_operator.core.catalog.consent import with_consent
 from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
@@ -74,40 +74,45 @@ def _record_failure(observed: Observation) -> Plan:
 
 
 def _skip_finished_request(observed: Observation) -> Outcome:
-    """Skip a recreated EtcdRestore if an earlier object with the same name, cluster and backup has finished."""
+    """Skip a recreated EtcdRestore if an earlier object with the same name, cluster and source has finished."""
     if _has_started(observed):
         return None
     request_id = observed.restore.request_id
-    if request_key(request_id, rollback=True) in observed.history:
-        outcome = "was rolled back"
-    elif request_id in observed.history:
+    if request_id in observed.history:
         outcome = "already ran"
     elif request_id + ABANDONED_SUFFIX in observed.history:
-        outcome = "failed or was canceled"
+        outcome = "failed"
     elif is_marked_finished(observed.restore):
         outcome = "already finished"
     else:
         return None
     message = (
         "This restore was skipped and changed no data, because an earlier EtcdRestore with the same name and the same "
-        f"backup {outcome}. This object does not become Ready, and you can delete it. "
+        f"source {outcome}. This object does not become Ready, and you can delete it. "
         "To restore again, create an EtcdRestore with a different name."
     )
-    if not observed.restore.spec.rollback:
-        return Problem(reason=RestoreReason.ALREADY_FINISHED, message=message)
-    if request_key(request_id, rollback=True) not in observed.history:
-        message += " To request a rollback, recreate this object without spec.rollback, then set spec.rollback to true."
-    return Problem(reason=RestoreReason.ROLLBACK_SKIPPED, message=message)
+    return Problem(reason=RestoreReason.ALREADY_FINISHED, message=message)
 
 
 def _has_started(observed: Observation) -> bool:
-    """Return whether this object has submitted its request or reported an outcome."""
-    status = observed.restore.status
-    if observed.request or status.completed_at or status.phase in FINISHED_RESTORE_PHASES:
-        return True
-    if status.phase in ("Staging", "Stopping", "Starting"):  # Someone may have removed the request after the switch.
-        return observed.progress is not None and observed.id in observed.history
-    return status.phase == "RollingBack"
+    """Return whether this object has submitted its request. Someone may have removed the request after the switch."""
+    is_running = observed.restore.status.phase in ("Staging", "Stopping", "Starting") and observed.progress is not None
+    return observed.request is not None or (is_running and observed.id in observed.history)
+
+
+def _yield_to_later_restore(observed: Observation) -> Outcome:
+    """Report that a rollback has replaced the request after the switch. If it fails, this restore can complete."""
+    if observed.restore.status.phase != "Starting" or observed.request or observed.progress:
+        return None
+    later = observed.cluster.status.restore if observed.cluster else None
+    if later is None or observed.is_cluster_newer:
+        return None
+    name = restore_name_of(later.id)
+    if later.cluster_id is None:
+        message = f"The members have switched to the restored data. EtcdRestore {name} is about to replace it."
+        return Problem(reason=RestoreReason.WAITING_FOR_OTHER_RESTORE, message=message, transient=True)
+    message = f"The members switched to the restored data, but EtcdRestore {name} replaced it before it was verified."
+    return Problem(reason=RestoreReason.SUPERSEDED, message=message)
 
 
 def _check_cluster_exists(observed: Observation) -> Outcome:
@@ -115,23 +120,10 @@ def _check_cluster_exists(observed: Observation) -> Outcome:
         return None
     if deleted := consent.check_same_data(observed):
         return deleted
-    if observed.restore.spec.rollback and not observed.restore.is_for_migration:
-        message = f"The restore is canceled. EtcdCluster {observed.cluster_name} does not exist. Delete this object."
-        return Problem(reason=RestoreReason.CANCELED, message=message)
-    message = (
-        f"EtcdCluster {observed.cluster_name} does not exist in this namespace. "
-        "If you create it, this restore runs while it is still empty."
-    )
+    message = f"EtcdCluster {observed.cluster_name} does not exist in this namespace."
+    if not observed.undone_restore:
+        message += " If you create it, this restore runs while it is still empty."
     return Problem(reason=RestoreReason.CLUSTER_NOT_FOUND, message=message)
-
-
-def _keep_rollback_rejected(observed: Observation) -> Outcome:
-    """Keep a rejection until `spec.rollback` is unset. Withdraw its request, which hides the restore's progress."""
-    restore = observed.restore
-    if not restore.spec.rollback or restore.status.rollback != "Rejected" or restore.is_for_migration:
-        return None
-    problem = Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=restore.status.message or "")
-    return Plan(steps=withdraw_rollback(observed), problem=problem)
 
 
 def _check_cluster_blocked(observed: Observation) -> Outcome:
@@ -139,8 +131,6 @@ def _check_cluster_blocked(observed: Observation) -> Outcome:
 
     The EtcdCluster's restore status and history may be outdated during that time.
     """
-    if observed.request and observed.request.rollback != observed.restore.spec.rollback:
-        return None  # spec.rollback changed. Update the request now, before the cluster can act on the old one.
     for condition in observed.cluster.status.conditions if observed.cluster else ():
         if condition.reason in (Reason.RECORD_UNREADABLE, Reason.COPIED_DATA):
             message = f"EtcdCluster {observed.cluster_name} is blocked: {condition.message}"
@@ -148,55 +138,29 @@ def _check_cluster_blocked(observed: Observation) -> Outcome:
     return None
 
 
+def _check_undone_restore(observed: Observation) -> Outcome:
+    """Refuse a rollback of a restore that never switched, before it waits or takes a snapshot.
+
+    The EtcdCluster checks the rest, such as whether the previous data is still retained.
+    """
+    name, cluster = observed.undone_restore, observed.cluster
+    if name is None or cluster is None or not cluster.status.bootstrap or not observed.awaits_submission:
+        return None
+    if name in map(restore_name_of, observed.history):
+        return None
+    message = (
+        f"Nothing was rolled back, because no EtcdRestore {name} has replaced the data of EtcdCluster "
+        f"{observed.cluster_name}. To cancel a restore that is still running, delete it."
+    )
+    return Problem(reason=RestoreReason.REFUSED, message=message)
+
+
 def _wait_for_other_restore(observed: Observation) -> Outcome:
     """Run one restore at a time. The annotation holds one request, and overlapping restores would surprise users."""
-    if not observed.blocking_restore or (observed.request and not observed.restore.spec.rollback):
+    if not observed.blocking_restore or observed.request:
         return None
     message = f"Waiting for {observed.blocking_restore} to finish. Delete this EtcdRestore if it should not run next."
     return Problem(reason=RestoreReason.WAITING_FOR_OTHER_RESTORE, message=message, transient=True)
-
-
-def _plan_rollback(observed: Observation) -> Outcome:
-    """Request or cancel a rollback. The EtcdCluster decides whether it is possible, as a cutover may be in progress.
-
-    Canceling a rollback before its cutover preserves the writes made since the restore.
-    """
-    if not observed.restore.spec.rollback:
-        return Plan(steps=steps) if (steps := withdraw_rollback(observed)) else None
-    if observed.request and observed.request.rollback:
-        return _check_rollback_rejected(observed) or Plan()
-    if observed.request or observed.progress or observed.restore.status.phase in FINISHED_RESTORE_PHASES:
-        return snapshot.ensure_for_rollback(observed) or _submit_rollback(observed)
-    message = "No data was restored, because spec.rollback is true. To start the restore, set it to false."
-    return Problem(reason=RestoreReason.CANCELED, message=message)
-
-
-def _submit_rollback(observed: Observation) -> Plan:
-    request = RestoreRequest(id=observed.id, rollback=True, expires_at=observed.expires_at)
-    message = f"Requested a rollback of EtcdCluster {observed.cluster_name}."
-    return Plan(steps=submit(observed, request, _submission_event("RollingBack", message)))
-
-
-def _check_rollback_rejected(observed: Observation) -> Outcome:
-    """Report a rollback that the EtcdCluster rejected. A failure with another reason concerns the restore itself."""
-    if observed.progress and observed.progress.reason == ROLLBACK_FAILED:
-        message = f"The rollback failed: {sentences(observed.progress.message)}"
-    elif _may_have_switched_elsewhere(observed):
-        message = f"The rollback failed: EtcdCluster {observed.cluster_name} has no record of the previous data."
-    else:
-        return None
-    if (earlier := observed.earlier_snapshot) and earlier.status.phase == "Completed":
-        message += f" To get the previous data back, restore EtcdBackup {earlier.metadata.name}."
-    return Problem(reason=RestoreReason.CANNOT_ROLL_BACK, message=message)
-
-
-def _may_have_switched_elsewhere(observed: Observation) -> bool:
-    """Whether the EtcdCluster takes the restore for one that never ran, although it may have run in a deleted one."""
-    restore = observed.restore
-    if observed.id + ABANDONED_SUFFIX not in observed.history:
-        return False
-    has_ended = restore.status.phase in FINISHED_RESTORE_PHASES and not restore.is_for_migration
-    return restore.status.completed_at is not None or (has_ended and observed.is_cluster_newer)
 
 
 def _report_progress(observed: Observation) -> Outcome:
@@ -204,7 +168,7 @@ def _report_progress(observed: Observation) -> Outcome:
 
 
 def _check_source(observed: Observation) -> Outcome:
-    if not isinstance(observed.source, Problem):
+    if observed.undone_restore or not isinstance(observed.source, Problem):
         return None
     return Plan(steps=observed.search.steps() if observed.search else (), problem=observed.source)
 
@@ -250,27 +214,31 @@ def _check_identity(observed: Observation) -> Outcome:
 
     With `spec.from.store`, the backup's public keys are unknown here, so the pod that downloads it checks the key.
     """
-    assert isinstance(observed.source, RestoreSource)
+    if not isinstance(observed.source, RestoreSource):
+        return None
     problem = identity_problem(
         observed.source.location.stored_name, observed.source.recipients or (), observed.identity
     )
-    return replace(problem, requeue_after=snapshot.IDENTITY_POLL_SECONDS) if problem and observed.identity else problem
+    return replace(problem, requeue_after=snapshot.POLL_SECONDS) if problem and observed.identity else problem
 
 
 def _record_source(observed: Observation) -> Outcome:
     """Wait until the status records the selected backup, so that the selection cannot change."""
-    if observed.restore.status.source:
+    if observed.restore.status.source or not isinstance(observed.source, RestoreSource):
         return None
-    assert isinstance(observed.source, RestoreSource)
     message = f"Selected backup {observed.source.location.stored_name}."
     return Problem(reason=RestoreReason.BACKUP_SELECTED, message=message, transient=True)
 
 
 def _submit_request(observed: Observation) -> Outcome:
-    assert isinstance(observed.source, RestoreSource)
     spec = observed.restore.spec
-    request = request_for(observed.source, request=observed.id, decryption=spec.decryption)
-    request = with_consent(request, spec.from_, observed.restore.metadata.creation_timestamp)
+    if isinstance(observed.source, RestoreSource):
+        request = request_for(observed.source, request=observed.id, decryption=spec.decryption)
+        request = with_consent(request, spec.from_, observed.restore.metadata.creation_timestamp)
+        data = f"backup {observed.source.location.stored_name}"
+    else:
+        request = RestoreRequest(id=observed.id, before_restore=observed.undone_restore)
+        data = f"the data from before EtcdRestore {observed.undone_restore}"
     if observed.restore.is_for_migration:
         request = request.model_copy(update={"for_migration": True})
     else:
@@ -280,27 +248,24 @@ def _submit_request(observed: Observation) -> Outcome:
             "only_if_empty": observed.needs_empty_cluster or None,
         }
         request = request.model_copy(update=limits)
-    message = f"Restoring backup {observed.source.location.stored_name} to EtcdCluster {observed.cluster_name}."
+    message = f"Restoring {data} to EtcdCluster {observed.cluster_name}."
     if observed.restore.spec.safety_snapshot and observed.snapshot is None:
-        message += " No safety snapshot was taken, because no member has data."
-    return Plan(steps=submit(observed, request, _submission_event("Restoring", message)))
-
-
-def _submission_event(reason: str, message: str) -> Event:
-    return Event(type="Normal", reason=reason, message=sentences(message, FIRST_BACKUP_WARNING))
+        cause = "no member can serve the restored data" if observed.undone_restore else "no member has data"
+        message += f" No safety snapshot was taken, because {cause}."
+    event = Event(type="Normal", reason="Restoring", message=sentences(message, FIRST_BACKUP_WARNING))
+    return Plan(steps=submit(observed, request, event))
 
 
 _RULES: tuple[Rule, ...] = (
-    consent.check_rollback_has_cluster,
+    _yield_to_later_restore,
     _skip_finished_request,
     consent.check_expiry,
     _check_cluster_exists,
-    _keep_rollback_rejected,
     consent.check_cluster_active,
     _check_cluster_blocked,
+    _check_undone_restore,
     consent.check_same_data,
     _wait_for_other_restore,
-    _plan_rollback,
     _report_progress,
     _check_storage,
     _wait_for_bootstrap,
@@ -309,6 +274,6 @@ _RULES: tuple[Rule, ...] = (
     _check_version,
     _check_identity,
     _record_source,
-    snapshot.ensure_for_restore,
+    snapshot.ensure_snapshot,
     _submit_request,
 )

@@ -1,4 +1,4 @@
-"""Takes the safety snapshot of the data that a restore or a rollback is about to replace."""
+"""Takes the safety snapshot of the data that a restore is about to replace."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -7,6 +7,7 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.store import Store
 from etcd_operator.controllers.restore.state import Observation, stalled_since
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.safety_snapshot import (
@@ -23,35 +24,28 @@ from etcd_operator.core.steps import Create, Plan
 CLUSTER_DOWN_THRESHOLD = timedelta(seconds=30)
 #: How long a safety snapshot can stall before the restore is Degraded. The backup itself waits 20 s for a quorum.
 SNAPSHOT_GRACE_PERIOD = timedelta(seconds=45)
-#: No watch reports a change of the user's Secret.
-IDENTITY_POLL_SECONDS = 10.0
+#: No watch reports a change of the user's Secret, or a new backup store.
+POLL_SECONDS = 10.0
 #: With these reasons of the Available condition, a cluster rejects writes but can be backed up.
 _READ_ONLY_REASONS = (Reason.NO_SPACE_ALARM, Reason.FENCED)
 _SKIP_SNAPSHOT_HINT = "To continue without a safety snapshot, set spec.safetySnapshot to false."
 
 
-def ensure_for_restore(observed: Observation) -> Plan | Problem | None:
+def ensure_snapshot(observed: Observation) -> Plan | Problem | None:
     """Back up the current data before the restore. An outage waives nothing, because the data can return."""
+    assert observed.cluster is not None
     if not observed.restore.spec.safety_snapshot or observed.needs_empty_cluster:
         return None
-    return _ensure_snapshot(observed)
-
-
-def ensure_for_rollback(observed: Observation) -> Plan | Problem | None:
-    """Back up the writes since the restore."""
-    restore, cluster = observed.restore, observed.cluster
-    assert cluster is not None
-    if not restore.spec.safety_snapshot or restore.is_for_migration or not observed.can_roll_back:
+    snapshot = observed.snapshot
+    if snapshot is None:
+        return _begin_snapshot(observed, observed.cluster)
+    if snapshot.status.phase in (None, "Pending", "Running"):
+        return _wait_for_snapshot(observed, snapshot)
+    if snapshot.status.phase == "Completed":
         return None
-    if observed.snapshot is None and _has_never_started(cluster):
-        return None
-    if not isinstance(observed.source, RestoreSource):
-        message = (
-            "Cannot take the safety snapshot, because this EtcdRestore was created again and has selected no backup. "
-            f"Back up the cluster yourself. {_SKIP_SNAPSHOT_HINT}"
-        )
-        return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
-    return _ensure_snapshot(observed)
+    retry = f"To try again, delete EtcdBackup {snapshot.metadata.name}."
+    message = sentences("Cannot take the safety snapshot.", snapshot.status.message, retry, _SKIP_SNAPSHOT_HINT)
+    return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
 
 
 def _has_never_started(cluster: EtcdCluster) -> bool:
@@ -66,20 +60,6 @@ def _has_never_started(cluster: EtcdCluster) -> bool:
 def _is_readable(cluster: EtcdCluster) -> bool:
     available = find_condition(cluster.status.conditions, "Available")
     return cluster.status.is_available or (available is not None and available.reason in _READ_ONLY_REASONS)
-
-
-def _ensure_snapshot(observed: Observation) -> Plan | Problem | None:
-    assert observed.cluster is not None
-    snapshot = observed.snapshot
-    if snapshot is None:
-        return _begin_snapshot(observed, observed.cluster)
-    if snapshot.status.phase in (None, "Pending", "Running"):
-        return _wait_for_snapshot(observed, snapshot)
-    if snapshot.status.phase == "Completed":
-        return None
-    retry = f"To try again, delete EtcdBackup {snapshot.metadata.name}."
-    message = sentences("Cannot take the safety snapshot.", snapshot.status.message, retry, _SKIP_SNAPSHOT_HINT)
-    return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message)
 
 
 def _wait_for_snapshot(observed: Observation, snapshot: EtcdBackup) -> Problem:
@@ -102,6 +82,8 @@ def _snapshot_in_progress(name: str, progress: str = "") -> Problem:
 
 def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Plan | Problem | None:
     """Start the snapshot if the data is readable. Without a quorum, one responding member is enough."""
+    if observed.undone_restore and _has_never_started(cluster):
+        return None
     any_member_responds = any(member.version for member in cluster.status.members)
     if _is_readable(cluster) or (any_member_responds and _is_down(observed, cluster)):
         return _create_snapshot(observed)
@@ -120,20 +102,29 @@ def _begin_snapshot(observed: Observation, cluster: EtcdCluster) -> Plan | Probl
 
 
 def _create_snapshot(observed: Observation) -> Plan | Problem:
-    source = observed.source
-    assert isinstance(source, RestoreSource)
-    # The Secret with the private keys may have been deleted since the restore.
-    earlier = observed.earlier_snapshot.spec.recipients if observed.earlier_snapshot else ()
-    schedules = observed.schedules.values()
-    recipients = snapshot_recipients(schedule_recipients(schedules) or earlier, source, observed.identity)
+    store, of_source = _snapshot_destination(observed)
+    if store is None:
+        cause = f"Cannot take the safety snapshot, because EtcdCluster {observed.cluster_name} has no backup store."
+        message = sentences(cause, "Create an EtcdBackupSchedule or an EtcdBackup.", _SKIP_SNAPSHOT_HINT)
+        return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=POLL_SECONDS)
+    recipients = snapshot_recipients(schedule_recipients(observed.schedules.values()), of_source, observed.identity)
     if (decryption := observed.restore.spec.decryption) and not recipients:
         cause = f"Cannot encrypt the safety snapshot, because Secret {decryption.identity_ref.name} has no private key."
         message = sentences(cause, "Create that Secret again.", _SKIP_SNAPSHOT_HINT)
-        return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=IDENTITY_POLL_SECONDS)
-    store = rollback_store(schedules, source.location.store) if observed.restore.spec.rollback else None
-    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, source, recipients, store)
+        return Problem(reason=RestoreReason.SNAPSHOT_FAILED, message=message, requeue_after=POLL_SECONDS)
+    manifest = build_safety_snapshot(observed.snapshot_name, observed.restore, store, recipients)
     create = Create(manifest=manifest, may_exist=True)
     return Plan(steps=(create,), problem=_snapshot_in_progress(observed.snapshot_name))
+
+
+def _snapshot_destination(observed: Observation) -> tuple[Store | None, tuple[str, ...] | None]:
+    """Return the store for the snapshot, and the recipients to use if no schedule has any."""
+    if isinstance(observed.source, RestoreSource):
+        return observed.source.location.store, observed.source.recipients
+    # A rollback has no source. The newest backup is usually the safety snapshot of the restore that it undoes.
+    newest = observed.backups[0].spec if observed.backups else None
+    store = rollback_store(observed.schedules.values(), newest.store if newest else None)
+    return store, newest.recipients if newest else None
 
 
 def _is_down(observed: Observation, cluster: EtcdCluster) -> bool:

@@ -24,15 +24,3 @@ def submit(observed: Observation, request: RestoreRequest, event: Event | None =
     """Submit a request. The finalizer comes first, so that a deletion of the EtcdRestore withdraws the request."""
     finalizer = update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: True})
     return (*finalizer, set_request(observed, request, event))
-
-
-def withdraw_rollback(observed: Observation) -> tuple[Step, ...]:
-    """Withdraw the request for a rollback, if there is one.
-
-    A restore that has switched keeps a request until it has reported its outcome, so that no other restore hides that.
-    The EtcdCluster has the ID in its history, and therefore restores nothing.
-    """
-    if observed.request is None or not observed.request.rollback:
-        return ()
-    has_switched = observed.id in observed.history and not observed.restore.is_for_migration
-    return (set_request(observed, RestoreRequest(id=observed.id) if has_switched else None),)

@@ -59,7 +59,7 @@ def _is_switching(cluster: EtcdClusterStatus, restore: RestoreProgress) -> bool:
     A restore completes only with all members. The writes of the clients must not wait that long for their backup.
     """
     is_serving = restore.cluster_id is not None and cluster.is_available
-    return restore.phase in ("Stopping", "Starting", "RollingBack") and not is_serving
+    return restore.phase in ("Stopping", "Starting") and not is_serving
 
 
 def obsolete_backups(observed: Observation, timetable: Timetable) -> list[BackupRecord]:

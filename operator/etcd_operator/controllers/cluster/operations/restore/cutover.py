@@ -205,7 +205,7 @@ def _describe_fork(state: ClusterState, restore: PendingRestore, cluster_id: str
 def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_id: str) -> set[str]:
     """Return the entries that switching to the restored data, which has this cluster ID, adds to the history."""
     applied = state.applied
-    entries = {restore.key, _describe_fork(state, restore, cluster_id).entry}
+    entries = {restore.id, _describe_fork(state, restore, cluster_id).entry}
     if restore.origin:
         entries.add(restore.origin.entry_for(cluster_id))
     # The same manifest can serve each disaster. How it ended last time says nothing about this time.

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 
 from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.operations.common.operation import Operation, Report, ReportKind
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.restore.progress import describe_unexpected_data
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.kube.conditions import Event
 

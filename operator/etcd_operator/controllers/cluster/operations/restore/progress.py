@@ -2,8 +2,8 @@
 
 from datetime import datetime, timedelta
 
-from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, ROLLBACK_FAILED, RestorePhase, RestoreProgress
-from etcd_operator.api.restore import RestoreSource
+from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID, RESTORE_ABANDONED, RestorePhase, RestoreProgress
+from etcd_operator.api.restore import RestoreSource, restore_name_of
 from etcd_operator.controllers.cluster.operations.common.shutdown import pods_using_member_volumes, shutdown_blocker
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
@@ -28,13 +28,13 @@ from etcd_operator.controllers.cluster.operations.restore.volumes import (
     describe_unrelated_backup,
     staging_volumes,
 )
-from etcd_operator.controllers.cluster.resources.records import BOOTSTRAP_REQUEST_ID, LastRestore, PendingRestore
+from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_empty_start
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import KEEP_CURRENT_DATA
@@ -181,28 +181,23 @@ def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
         return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
     if request is None:
         return _progress_after_cutover(state, restored) if restored else None
-    if pending_restore_request(state) is None:
-        if request_key(request.id, rollback=request.rollback) in applied.restore_history:
-            if restored and restored.id == request.id:
-                return _progress_after_cutover(state, restored)
-            message = "This request was completed earlier and is not repeated."
-            phase: RestorePhase = "RolledBack" if request.rollback else "Completed"
-            return _build_progress(state, request.id, phase, message)
-        if request.rollback:
-            return _build_progress(state, request.id, "RolledBack", f"Nothing was restored. {_UNCHANGED_MESSAGE}")
+    if request.id in applied.restore_history:
+        if restored and restored.id == request.id:
+            return _progress_after_cutover(state, restored)
+        message = "This request was completed earlier and is not repeated."
+        done = _build_progress(state, request.id, "Completed", message)
+        return done.model_copy(update={"rollback": bool(request.before_restore) or None})
     if ended := consent_problem(state, request):
         failed = _build_progress(state, request.id, "Failed", sentences(ended.message, _UNCHANGED_MESSAGE))
-        return failed.model_copy(update={"reason": ROLLBACK_FAILED if request.rollback else ended.reason})
+        return failed.model_copy(update={"reason": ended.reason})
     if pending_restore_request(state) is None:
         failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
         return failed.model_copy(update={"reason": RESTORE_ABANDONED})
     if cause := restore_refusal_message(state):
         effect = _UNCHANGED_MESSAGE if applied.bootstrapped else "The cluster is not created until this is corrected."
-        if applied.restore and applied.restore.error_code == ErrorCode.BACKUP_DAMAGED and not request.rollback:
+        if applied.restore and applied.restore.error_code == ErrorCode.BACKUP_DAMAGED and request.location:
             effect += " Restore another backup."
         failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
-        if request.rollback:
-            return failed.model_copy(update={"reason": ROLLBACK_FAILED})
         if applied.restore is None and is_refused_as_abandoned(state, request):
             return failed.model_copy(update={"reason": RESTORE_ABANDONED})
         if applied.restore and applied.restore.error_code and request.location:
@@ -213,7 +208,7 @@ def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
         message = f"Waiting for EtcdCluster {applied.names.name} to start the request. Its status shows any delay."
         if blocker := check_need(state, Need.NOT_PAUSED) or check_need(state, Need.RUNNING):
             message = f"Waiting for EtcdCluster {applied.names.name}. {blocker.message}"
-        return _build_progress(state, request.id, "RollingBack" if request.rollback else "Staging", message)
+        return _build_progress(state, request.id, "Staging", message)
     return _progress_before_cutover(state, applied.restore)
 
 
@@ -222,9 +217,12 @@ def reported_history(state: ClusterState, current: RestoreProgress | None) -> tu
 
     An EtcdRestore withdraws its request as soon as the status reports that the request has ended. The status update
     that reports the end must therefore also add the request to the history.
+
+    A migration must be able to repeat its rollback, because nothing else removes the fenced copy.
     """
-    history = set(state.applied.restore_history)
-    if current and current.phase in ("Failed", "RolledBack") and current.id not in (BOOTSTRAP_REQUEST_ID, *history):
+    history, request = set(state.applied.restore_history), requested_restore(state)
+    can_repeat = request is not None and request.for_migration and request.before_restore is not None
+    if current and current.phase == "Failed" and current.id not in (BOOTSTRAP_REQUEST_ID, *history) and not can_repeat:
         history.add(current.id + ABANDONED_SUFFIX)
     return tuple(sorted(history)) or None
 
@@ -248,7 +246,7 @@ def _progress_before_cutover(state: ClusterState, restore: PendingRestore) -> Re
         problem = describe_unrelated_backup(state) or problem
         if problem is None and all(volume.done for volume in volumes):
             problem = describe_unconfirmed_condition(state, restore)
-    result = _build_progress(state, restore.id, "RollingBack" if restore.rollback else phase, message)
+    result = _build_progress(state, restore.id, phase, message)
     return result.model_copy(update={"error": problem})
 
 
@@ -257,13 +255,12 @@ def _describe_data(restore: PendingRestore | LastRestore) -> str:
 
 
 def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> RestoreProgress:
-    revision, rollback = restored.revision, restored.rollback
     match restored.phase:
-        case "Completed" if rollback:
+        case "Completed" if restored.rollback:
             warning = f"The latest writes may be missing, because some data could not be read. {restored.problem}"
             outcome = "The cluster serves the pre-restore data again."
             message = sentences(outcome, warning if restored.problem else "", _describe_second_outage(state))
-            result = _build_progress(state, restored.id, "RolledBack", message)
+            result = _build_progress(state, restored.id, "Completed", message)
         case "Completed":
             fence = (
                 "The cluster rejects writes until the migration's fence, an etcd alarm, is disarmed."
@@ -276,13 +273,11 @@ def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> Resto
         case "Failed":
             message = sentences(restored.problem, "The cluster still serves this data.", _describe_remedies(state))
             result = _build_progress(state, restored.id, "Failed", message)
-            if rollback:
-                result = result.model_copy(update={"reason": ROLLBACK_FAILED})
         case _:
-            result = _build_progress(
-                state, restored.id, "RollingBack" if rollback else "Starting", _starting_message(state, restored)
-            )
-    return result.model_copy(update={"cluster_id": state.applied.cluster_id, "revision": revision})
+            result = _build_progress(state, restored.id, "Starting", _starting_message(state, restored))
+    rollback = restored.rollback or None
+    update = {"cluster_id": state.applied.cluster_id, "revision": restored.revision, "rollback": rollback}
+    return result.model_copy(update=update)
 
 
 def _describe_second_outage(state: ClusterState) -> str | None:
@@ -312,11 +307,11 @@ def _starting_message(state: ClusterState, restored: LastRestore) -> str:
 def _describe_remedies(state: ClusterState) -> str:
     """Describe the user's options after a restore with a bad result."""
     restored = state.applied.restored
-    if restored is None or restored.rollback or not rollback_sources(state):  # A rollback cannot be rolled back.
+    if restored is None or restored.migration_fences or not rollback_sources(state):
         return "To replace the data, create an EtcdRestore."
     return (
-        "To return to the pre-restore data, set spec.rollback: true in this EtcdRestore. "
-        "To restore another backup, delete this EtcdRestore and create a new one."
+        "To return to the pre-restore data, create an EtcdRestore with from.beforeRestore: "
+        f"{restore_name_of(restored.id)}. To restore another backup, delete this EtcdRestore and create a new one."
     )
 
 

@@ -6,6 +6,7 @@ import json
 from pydantic import ValidationError
 
 from etcd_operator.api.cluster.restore import RestoreRequest
+from etcd_operator.api.restore import restore_name_of
 from etcd_operator.controllers.cluster.operations.common.revisions import has_had_writes, is_confirmed_empty
 from etcd_operator.controllers.cluster.operations.restore.rollback import rollback_sources
 from etcd_operator.controllers.cluster.resources.records import (
@@ -18,11 +19,11 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.fence import FENCED_MESSAGE, describe_lifting, migration_fences
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import IN_MEMORY_MESSAGE, version_problem
-from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES, request_key
+from etcd_operator.core.backup.restore_history import ABANDONED_SUFFIX, MAX_HISTORY_ENTRIES
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.problem import Problem, sentences
 
-ABANDONED_MESSAGE = "This restore failed or was canceled earlier. To try again, use a different name."
+ABANDONED_MESSAGE = "This restore failed earlier. To try again, use a different name."
 
 
 def requested_restore(state: ClusterState) -> RestoreRequest | None:
@@ -56,13 +57,9 @@ def restore_annotation_error(state: ClusterState) -> str | None:
 
 def pending_restore_request(state: ClusterState) -> RestoreRequest | None:
     """Return the request that still needs action, or `None` if there is none or it was completed."""
-    request, history = requested_restore(state), state.applied.restore_history
-    if request is None:
+    request = requested_restore(state)
+    if request is None or request.id in state.applied.restore_history:
         return None
-    if request_key(request.id, rollback=request.rollback) in history:
-        return None
-    if request.rollback and request.id not in history:
-        return None  # The cutover never happened, so there is nothing to roll back.
     restore = state.applied.restore
     if is_abandoned(state, request) and restore is not None and restore.phase != "Failed":
         # Reapplied manifests can contain the progress of an abandoned restore, which must not resume.
@@ -72,11 +69,11 @@ def pending_restore_request(state: ClusterState) -> RestoreRequest | None:
 
 
 def is_abandoned(state: ClusterState, request: RestoreRequest) -> bool:
-    """Return whether this restore failed or was canceled earlier.
+    """Return whether this restore failed earlier.
 
     Its request can reappear if someone applies an earlier backup of the Kubernetes objects.
     """
-    return not request.rollback and request.id + ABANDONED_SUFFIX in state.applied.restore_history
+    return request.id + ABANDONED_SUFFIX in state.applied.restore_history
 
 
 def has_started_empty(state: ClusterState) -> bool:
@@ -122,10 +119,7 @@ def consent_problem(state: ClusterState, request: RestoreRequest) -> Problem | N
     """Return why the user's consent no longer covers the request. It must hold until the members switch."""
     cluster_id = state.applied.cluster_id
     if request.expires_at and state.observed.at >= request.expires_at:
-        message = "The request has expired."
-        if request.rollback:
-            message += " To request it again, set spec.rollback to false, wait for the status, and set it to true."
-        return Problem(reason=RestoreReason.EXPIRED, message=message)
+        return Problem(reason=RestoreReason.EXPIRED, message="The request has expired.")
     if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
         message = "The cluster was created, restored or recovered after the request."
         return Problem(reason=RestoreReason.SUPERSEDED, message=message)
@@ -140,7 +134,7 @@ def _find_refusal_cause(state: ClusterState, request: RestoreRequest) -> str | N
         return problem.message
     if applied.in_memory:
         return IN_MEMORY_MESSAGE
-    if request.rollback:
+    if request.before_restore:
         return _rollback_problem(state, request) or fence_problem(state, request)
     if request.location is None:
         return "The restore request does not specify a backup."
@@ -157,14 +151,19 @@ def fence_problem(state: ClusterState, request: RestoreRequest) -> str | None:
     Without a quorum, an ordinary restore proceeds despite a fence, because it may be the only way to get the data back.
     """
     restored = state.applied.restored
-    if request.rollback and restored and restored.migration_fences:
+    if request.before_restore and restored and restored.migration_fences:
+        if not request.for_migration:
+            return (
+                "The last restore belongs to an EtcdMigration. A rollback would leave the cluster empty. To cancel an "
+                "unfinished migration, remove its spec.confirm."
+            )
         if set(restored.migration_fences).issubset(migration_fences(state)):
             return None
         return (
             "The fence of the migrated data is no longer reported, so clients may have written to it. A rollback "
             "would leave the cluster empty. To return to earlier data, restore a backup."
         )
-    if request.for_migration and not request.rollback:
+    if request.for_migration and not request.before_restore:
         return _migration_problem(state)
     if state.membership.confirmed and migration_fences(state):
         return sentences(FENCED_MESSAGE, "Replacing its data would remove the fence.", describe_lifting(state))
@@ -202,7 +201,7 @@ def _migration_problem(state: ClusterState) -> str | None:
         return "The restore of a migration requires a fenced cluster. Repeat the migration's cutover."
     if restored and set(restored.migration_fences).intersection(migration_fences(state)):
         # Rolling back the second copy would lift the fence of the first.
-        return f"The cluster still holds the fenced copy from restore {restored.id}. Roll that restore back first."
+        return f"The cluster still holds the fenced copy from restore {restored.id}. Cancel its migration first."
     return None
 
 
@@ -210,7 +209,7 @@ def _rollback_problem(state: ClusterState, request: RestoreRequest) -> str | Non
     restored = state.applied.restored
     if restored is None:
         return "The cluster no longer has a record of the pre-restore data."
-    if restored.id != request.id or restored.rollback:
+    if restore_name_of(restored.id) != request.before_restore:
         return "Only the last restore can be rolled back, and another restore followed this one."
     if not restored.previous_cluster_id:
         return "The cluster was created from this backup, so it has no pre-restore data."

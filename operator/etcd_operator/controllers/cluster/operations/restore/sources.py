@@ -259,7 +259,7 @@ class PreRestoreData(DataSource):
 
 
 def source_of(state: ClusterState, request: RestoreRequest) -> DataSource:
-    if request.rollback:
+    if request.before_restore:
         return PreRestoreData(state, request)
     if request.for_migration:
         return MigrationCopy(state, request)

@@ -8,15 +8,11 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
+from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
-from etcd_operator.controllers.cluster.resources.records import (
-    BOOTSTRAP_REQUEST_ID,
-    Hibernation,
-    bootstrap_history_entry,
-    empty_start_entry,
-)
+from etcd_operator.controllers.cluster.resources.records import Hibernation, bootstrap_history_entry, empty_start_entry
 from etcd_operator.controllers.cluster.state.applied.access import (
     compaction_problems,
     initial_access_record,

@@ -43,6 +43,7 @@ from unit.controllers.cluster.operations.restore.test_staging import (
     with_former_data,
     with_pod_result,
     with_restore_request,
+    with_rollback_request,
 )
 
 
@@ -68,7 +69,9 @@ def switched(state: ClusterState) -> Manifest:
 
 STAGED = given.cluster(staging_in_progress) + downloaded()
 STOPPED = given.cluster(shutdown_in_progress) + given.missing("pods")
-ROLLBACK = given.cluster(with_former_data) + given.record("restored", phase="Completed") + request(rollback=True)
+ROLLBACK = (
+    given.cluster(with_former_data) + given.record("restored", phase="Completed") + given.edit(with_rollback_request)
+)
 MIGRATED = given.record("restored", migration_fences=(given.FENCE_ID,))
 
 
@@ -94,7 +97,9 @@ def test_migration_does_not_replace_data(change: Change) -> None:
 @cases(
     no_record=given.applied(restored=None),
     later_restore=given.record("restored", id="two"),
-    rolled_back=given.record("restored", rollback=True),
+    already_done=given.applied(restore_history=frozenset({"one", "undo"})),
+    failed_earlier=given.applied(restore_history=frozenset({"one", "undo" + ABANDONED_SUFFIX})),
+    copy_of_a_migration=MIGRATED,
     no_earlier_data=given.record("restored", previous_cluster_id=""),
     newer_data=given.record("restored", version="3.8.0"),
     fenced=given.FENCED,
@@ -107,7 +112,7 @@ def test_rollback_does_not_begin(change: Change) -> None:
 
 
 def test_opened_copy_of_a_migration_is_not_rolled_back() -> None:
-    base = ROLLBACK + MIGRATED + given.FENCED
+    base = ROLLBACK + given.edit(with_rollback_request, forMigration=True) + MIGRATED + given.FENCED
     assert_prevents(given.reports(errors=()), stage_restore, base)
 
 
@@ -288,7 +293,7 @@ def test_rollback_uses_older_data_only_if_the_newest_is_damaged(permanent: bool)
     state = state_with(given.cluster(rolling_back) + given.record("restore", members=("a-0",), source="before"))
     assert state.applied.restore is not None
     volume = StagingVolume(member="a-0", claim=None, pod=None, problem="It fails.", permanent=permanent)
-    plan = source_of(state, RestoreRequest(id="one", rollback=True)).check(state.applied.restore, [volume])
+    plan = source_of(state, RestoreRequest(id="undo", before_restore="one")).check(state.applied.restore, [volume])
     assert written(plan, "restore").get("members") == (["a-1"] if permanent else None)
 
 
@@ -298,7 +303,7 @@ def test_rollback_is_staged_again_if_the_bump_is_too_small() -> None:
         given.reports(revision=2**62),
         lambda state: (
             state.applied.restore
-            and source_of(state, RestoreRequest(id="one", rollback=True)).check(state.applied.restore, [])
+            and source_of(state, RestoreRequest(id="undo", before_restore="one")).check(state.applied.restore, [])
         ),
         base,
     )

@@ -19,7 +19,7 @@ from unit.controllers.cluster.operations.restore.test_staging import (
     apply_record,
     progress,
     restored,
-    with_restore_request,
+    with_rollback_request,
 )
 
 RETAINED_DIRECTORIES = ("a-0/before", "a-1/before", "a-2/before")
@@ -35,7 +35,7 @@ def rolling_back(*lost: str) -> Observation:
         observed = annotated(
             observed, "claims", f"data-{member}", old_data="" if member in lost else f"before={BOOTSTRAP_TIME}"
         )
-    return apply_record(with_restore_request(observed, rollback=True))
+    return apply_record(with_rollback_request(observed))
 
 
 def with_log_results(observed: Observation, **ends: LogEnd | None) -> Observation:
@@ -93,7 +93,7 @@ def test_incomplete_log_comparison_is_reported(lost: tuple[str, ...], ends: dict
 
 def test_rollback_stages_one_volume_with_revision_bump() -> None:
     observed = apply_record(with_log_results(rolling_back(), a0=(4, 80), a1=(4, 81)))
-    assert progress(observed).phase == "RollingBack"
+    assert progress(observed).phase == "Staging"
     assert plan_for(observed).rule == "clean_up_staging_pods"
     observed = replace(observed, objects=replace(observed.objects, other_pods={}))
     (follows,) = plan_for(observed).steps

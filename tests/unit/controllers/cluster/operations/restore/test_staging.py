@@ -69,6 +69,11 @@ def with_restore_request(observed: Observation, *, text: str | None = None, **re
     return replace(observed, cluster=cluster, agent_image="operator:1")
 
 
+def with_rollback_request(observed: Observation, **request: Any) -> Observation:
+    """Add the annotation that requests the rollback of the restore `one`."""
+    return with_restore_request(observed, id="undo", location=None, beforeRestore="one", **request)
+
+
 def reported_status(observed: Observation) -> EtcdClusterStatus:
     state = make_state(observed)
     return status_for(state)
@@ -392,9 +397,15 @@ def test_data_in_memory_is_not_restored_in_place() -> None:
     assert "data in memory cannot be restored in place" in progress(observed).message
 
 
-def test_rollback_without_restore_completes_immediately() -> None:
-    result = progress(with_restore_request(observation(), rollback=True))
-    assert (result.phase, "Nothing was restored" in result.message) == ("RolledBack", True)
+def test_rollback_without_a_restore_fails() -> None:
+    result = progress(with_rollback_request(observation()))
+    assert (result.phase, "data is unchanged" in result.message) == ("Failed", True)
+
+
+@pytest.mark.parametrize("for_migration", [False, True])
+def test_only_a_migration_can_repeat_a_failed_rollback(for_migration: bool) -> None:
+    status = reported_status(with_rollback_request(observation(), forMigration=for_migration))
+    assert status.restore_history == (None if for_migration else ("undo/abandoned",))
 
 
 def test_previous_failure_does_not_affect_next_request() -> None:
@@ -460,15 +471,15 @@ def test_restore_is_done_when_all_members_match_backup() -> None:
 def test_key_count_mismatch_fails_and_suggests_rollback() -> None:
     observed = apply_record(replace(with_former_data(), restored_keys=keys(1, 1, 1, count=6)))
     assert "has 6 keys, but the backup has 7" in progress(observed).message
-    assert "spec.rollback: true" in progress(observed).message
+    assert "from.beforeRestore: one." in progress(observed).message
     gone = annotated(observed, "claims", "data-a-0", old_data="")
-    assert "spec.rollback" not in progress(gone).message
+    assert "beforeRestore" not in progress(gone).message
 
 
 def test_rollback_is_not_suggested_after_bootstrap_from_backup() -> None:
     result = progress(apply_record(replace(restored(previous_cluster_id=""), restored_keys=keys(1, 1, 1, count=6))))
     assert (result.phase, "create an EtcdRestore" in result.message) == ("Failed", True)
-    assert "spec.rollback" not in result.message
+    assert "beforeRestore" not in result.message
 
 
 def test_keys_deleted_during_backup_do_not_fail_restore() -> None:
@@ -482,12 +493,12 @@ def test_keys_deleted_during_backup_do_not_fail_restore() -> None:
 def test_restored_cluster_without_quorum_reports_remediation() -> None:
     result = progress(down(with_former_data(), "a-0", "a-1"))
     assert result.phase == "Starting"
-    assert "spec.rollback: true" in result.message
+    assert "from.beforeRestore: one." in result.message
     assert "spec.recovery.forceFrom" in result.message
 
 
 def test_rollback_is_refused_without_old_data() -> None:
-    observed = with_restore_request(restored(phase="Completed", retained_directories=("a-0/before",)), rollback=True)
+    observed = with_rollback_request(restored(phase="Completed", retained_directories=("a-0/before",)))
     assert plan_for(observed).steps == ()
     assert "pre-restore data is no longer available" in progress(observed).message
 
