@@ -851,6 +851,15 @@ spec:
                                 description: Whether its data was recently copied from one Kubernetes cluster to
                                   another, as in a drill or a failover.
                                 type: boolean
+                        otherCluster:
+                          description: NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix,
+                            and that is no copy of this one.
+                          type: string
+                          maxLength: 512
+                    orphanedBackups:
+                      description: For a scheduled backup, how many backups of the schedule in the store had no
+                        EtcdBackup, and can expire.
+                      type: integer
                 conditions:
                   description: 'Conditions of the backup. Complete: it is stored and verified. Failed: it cannot
                     complete, and the message gives the cause and says what was retained. Ready: it is Complete,

@@ -1524,6 +1524,11 @@ spec:
                       omittedHistories:
                         description: Number of further histories that are not listed.
                         type: integer
+                      otherCluster:
+                        description: NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix,
+                          and that is no copy of this one.
+                        maxLength: 512
+                        type: string
                       time:
                         description: Time when the operator received the summary.
                         format: date-time
@@ -1556,6 +1561,10 @@ spec:
                           not be counted.
                         type: integer
                     type: object
+                  orphanedBackups:
+                    description: For a scheduled backup, how many backups of the schedule in the store had no EtcdBackup,
+                      and can expire.
+                    type: integer
                 type: object
               keys:
                 description: Number of keys at status.revision.
@@ -1712,8 +1721,9 @@ spec:
         description: 'EtcdBackupSchedule backs up an EtcdCluster periodically.
 
 
-          Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does
-          not delete its EtcdBackups, and deleting one of them yourself does not delete its stored data.'
+          Each run creates an EtcdBackup named after the schedule and the time in UTC, with a suffix from the schedule''s
+          UID. Deleting the schedule does not delete its EtcdBackups. If you delete one of them yourself, its stored
+          data stays until it expires.'
         properties:
           apiVersion:
             description: externaletcd.io/v1alpha1.
@@ -1922,9 +1932,9 @@ spec:
                 - message: must be a duration of at least 1m, such as 90m or 336h. The units are h, m, s and ms
                   rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
               retention:
-                description: When to delete EtcdBackups and their stored data. A backup is deleted only if it exceeds
-                  every limit that is set and a newer successful backup exists. Nothing is deleted while status.heldBackups
-                  is set. If omitted, all backups are retained.
+                description: When to delete the schedule's backups, including those in the store that have no EtcdBackup.
+                  A backup is deleted only if it exceeds every limit that is set and a newer successful backup exists.
+                  Nothing is deleted while status.heldBackups is set. If omitted, all backups are retained.
                 properties:
                   keepLast:
                     description: Number of most recent successful backups to retain. The extra bases of spec.continuous
@@ -2522,6 +2532,11 @@ spec:
                       omittedHistories:
                         description: Number of further histories that are not listed.
                         type: integer
+                      otherCluster:
+                        description: NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix,
+                          and that is no copy of this one.
+                        maxLength: 512
+                        type: string
                       time:
                         description: Time when the operator received the summary.
                         format: date-time
@@ -2532,6 +2547,11 @@ spec:
                     type: object
                   checkedStore:
                     description: Digest of the store settings that have passed a test of writing, reading and deleting.
+                    maxLength: 512
+                    type: string
+                  expiredAfter:
+                    description: Name of the last backup after which the expired backups without an EtcdBackup were
+                      deleted.
                     maxLength: 512
                     type: string
                 type: object

@@ -55,6 +55,7 @@ nav:
           - how-to/schedule-backups.md
           - how-to/restore.md
           - how-to/recover-disaster.md
+          - how-to/test-disaster-recovery.md
           - how-to/upgrade-etcd.md
       - Install:
           - how-to/install.md

@@ -281,6 +281,10 @@ def backups(
     operator_image: Annotated[
         str | None, Option(metavar="IMAGE", help="The operator's image, which reads the store. Default: detected.")
     ] = None,
+    delete: Annotated[
+        list[str] | None, Option(metavar="BACKUP", help="Delete this backup from the store instead. Repeatable.")
+    ] = None,
+    yes: Yes = False,
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
@@ -290,17 +294,23 @@ def backups(
 
     With --schedule or --store, a temporary pod lists what the store has, and shows what restore --latest would do. No
     EtcdBackup or EtcdCluster needs to exist. The pod has the helper settings of cluster NAME, or of the schedule's.
+    The column NOTE says why a backup never expires.
     """
     from kubectl_etcd.commands.backups import list_backups
-    from kubectl_etcd.commands.store import list_stored_backups, read_place
+    from kubectl_etcd.commands.store import delete_stored_backups, list_stored_backups, read_place
 
     _check_scope(name, all_namespaces)
     if sum(map(bool, (schedule, store, all_namespaces))) > 1:
         raise BadParameter("Specify only one of --schedule, --store and --all-namespaces.")
-    if place := read_place(ctx.obj, schedule, store):
+    if delete and (output or verify == "Checksum"):
+        raise BadParameter("--delete cannot be combined with --output or --verify.")
+    place = read_place(ctx.obj, schedule, store)
+    if place and delete:
+        delete_stored_backups(ctx.obj, name, place, delete, image=operator_image, yes=yes)
+    elif place:
         list_stored_backups(ctx.obj, name, place, verify=verify == "Checksum", image=operator_image, output=output)
-    elif verify == "Checksum" or operator_image:
-        raise BadParameter("--verify and --operator-image require --schedule or --store.")
+    elif verify == "Checksum" or operator_image or delete:
+        raise BadParameter("--delete, --verify and --operator-image require --schedule or --store.")
     else:
         list_backups(ctx.obj, name, all_namespaces=all_namespaces, output=output)
 

@@ -92,10 +92,10 @@ def read_password(user: str) -> str:
     return password
 
 
-def confirm(cluster: str) -> None:
-    """Ask the user to type the cluster's name. Raises `CommandError` for another answer, or without a terminal."""
+def confirm(name: str, *, subject: str = "cluster") -> None:
+    """Ask the user to type the subject's name. Raises `CommandError` for another answer, or without a terminal."""
     if not sys.stdin.isatty():
         raise CommandError("Nothing was changed, because there is no terminal to confirm on. Pass --yes to continue.")
-    print(f"Type the name of the cluster ({cluster}) to continue: ", end="", file=sys.stderr, flush=True)
-    if sys.stdin.readline().strip() != cluster:
+    print(f"Type the name of the {subject} ({name}) to continue: ", end="", file=sys.stderr, flush=True)
+    if sys.stdin.readline().strip() != name:
         raise CommandError("Nothing was changed, because the name does not match.")

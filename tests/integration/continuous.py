@@ -198,7 +198,7 @@ class Lab:
 
     async def back_up(self, schedule: str = SCHEDULE) -> BackupManifest:
         self.backup_count += 1
-        name = scheduled_name(schedule, datetime.now(UTC) + timedelta(minutes=self.backup_count))
+        name = scheduled_name(schedule, "uid", datetime.now(UTC) + timedelta(minutes=self.backup_count))
         task = Task(
             name=name,
             backup_uid=f"uid-{self.backup_count}",

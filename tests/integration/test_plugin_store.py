@@ -170,6 +170,26 @@ def test_stored_backups_are_listed_and_verified(plugin: Plugin, kubectl: Kubectl
     assert kubectl.ok("get", "pods,networkpolicies", "-o", "name") == ""
 
 
+@pytest.mark.usefixtures("recording")
+async def test_backups_are_deleted_with_their_segments_and_objects(
+    plugin: Plugin, kubectl: Kubectl, store: Path, tmp_path: Path
+) -> None:
+    folder = tmp_path / "backups"
+    await save_backup(Folder(folder), "copy", cluster_id="d1", namespace="drill")
+    plugin.run("backup", "a", "--name=monday", "--no-wait")
+    listing = plugin.try_run("backups", "--store", store).stderr
+    assert "drill/a: The latest point is revision 1000" in listing
+    assert f"{plugin.namespace}/a: The latest point is revision 1042" in listing
+    assert "Pass --yes" in plugin.try_run("backups", "--schedule=s", "--delete=monday").stderr
+    assert "has no backup copy" in plugin.try_run("backups", "--schedule=s", "--delete=copy", "--yes").stderr
+
+    assert plugin.run("backups", "--schedule=s", "--delete=monday", "--yes").strip() == "monday deleted"
+    assert (list(folder.glob("monday*")), kubectl.ok("get", "etcdbackups,pods", "-oname")) == ([], "")
+    assert list(folder.glob("s.segments/*"))
+    plugin.run("backups", "--store", store, "--delete=friday", "--delete=s-20300101-0000", "--yes")
+    assert {path.name.partition(".")[0] for path in folder.rglob("*") if path.is_file()} == {"copy"}
+
+
 def test_agent_of_another_version_is_named(plugin: Plugin, store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("STATUS_PROGRAM", STATUS_PROGRAM.replace(".read()", ".read().replace('count', 'total')"))
     result = plugin.try_run("backups", "--store", store)

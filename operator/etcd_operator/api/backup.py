@@ -102,6 +102,8 @@ class BackupInternal(ApiModel):
     """Ages of the keys, which show whether those of an earlier backup were replaced. Omitted if unknown."""
     catalog: CatalogSummary | None = None
     """For a scheduled backup, what the store had of the EtcdCluster afterward. Omitted if it could not be listed."""
+    orphaned_backups: int | None = None
+    """For a scheduled backup, how many backups of the schedule in the store had no EtcdBackup, and can expire."""
 
 
 class EtcdBackupStatus(ResourceStatus):

@@ -45,3 +45,5 @@ class CatalogSummary(ApiModel):
     """Number of further histories that are not listed."""
     held_backups: _Points | None = None
     """Backups whose data the latest point of the only history may lack."""
+    other_cluster: ShortText | None = None
+    """NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix, and that is no copy of this one."""

@@ -100,9 +100,9 @@ class EtcdBackupScheduleSpec(ApiModel):
     If omitted, the limit is reached after three consecutive runs without a successful backup.
     """
     retention: Retention | None = None
-    """When to delete EtcdBackups and their stored data. A backup is deleted only if it exceeds every limit that is set
-    and a newer successful backup exists. Nothing is deleted while status.heldBackups is set. If omitted, all backups
-    are retained.
+    """When to delete the schedule's backups, including those in the store that have no EtcdBackup. A backup is deleted
+    only if it exceeds every limit that is set and a newer successful backup exists. Nothing is deleted while
+    status.heldBackups is set. If omitted, all backups are retained.
     """
     helpers: HelperSpec = Field(default_factory=HelperSpec)
     """Customizations for the pods of new backups, the recorder, and the pods that test the store.
@@ -132,12 +132,14 @@ class BackupSummary(ApiModel):
 
 
 class ScheduleInternal(ApiModel):
-    """What the controller remembers of the store's test."""
+    """What the controller remembers of the pods that it has run against the store."""
 
     checked_store: ShortText | None = None
     """Digest of the store settings that have passed a test of writing, reading and deleting."""
     catalog: CatalogSummary | None = None
     """What that test found in the store. Omitted once a later backup has listed the store."""
+    expired_after: ShortText | None = None
+    """Name of the last backup after which the expired backups without an EtcdBackup were deleted."""
 
 
 class EtcdBackupScheduleStatus(ResourceStatus):
@@ -181,8 +183,9 @@ class EtcdBackupScheduleStatus(ResourceStatus):
 class EtcdBackupSchedule(CustomResource):
     """EtcdBackupSchedule backs up an EtcdCluster periodically.
 
-    Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does not delete
-    its EtcdBackups, and deleting one of them yourself does not delete its stored data.
+    Each run creates an EtcdBackup named after the schedule and the time in UTC, with a suffix from the schedule's UID.
+    Deleting the schedule does not delete its EtcdBackups. If you delete one of them yourself, its stored data stays
+    until it expires.
     """
 
     info: ClassVar[KindInfo] = KindInfo(

@@ -5,6 +5,7 @@ A temporary pod reads the store. It has the credentials and the network access t
 
 import json
 import secrets
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreTask
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.log import parse_log
-from etcd_operator.core.catalog.selection import Query, select
+from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.kube.conditions import as_json
@@ -33,10 +34,16 @@ from kubectl_etcd.files import read_store
 from kubectl_etcd.model.arguments import Output
 from kubectl_etcd.model.restore_windows import windows_of
 from kubectl_etcd.model.sources import Inventory, Place, restore_command
-from kubectl_etcd.model.stored_backups import describe_latest, stored_backup_table
+from kubectl_etcd.model.stored_backups import (
+    check_deletion,
+    describe_kept,
+    describe_latest,
+    review_catalog,
+    stored_backup_table,
+)
 
 #: Ends a pod that hangs, or whose plugin was killed.
-_LIST_DEADLINE_SECONDS, _VERIFY_DEADLINE_SECONDS = 1800, 24 * 3600
+_DEADLINE_SECONDS, _VERIFY_DEADLINE_SECONDS = 1800, 24 * 3600
 
 
 def read_inventory(kubectl: Kubectl) -> Inventory:
@@ -63,17 +70,10 @@ def list_stored_backups(
     Args:
         name: The EtcdCluster whose settings for helper pods apply. The default is that of the schedule, if it exists.
     """
-    cluster = objects.get(kubectl, EtcdCluster, name) if name else None
-    if place.schedule and not cluster:
-        found = kubectl.items(f"{objects.resource_name(EtcdCluster)}/{place.schedule.spec.cluster_ref.name}")
-        cluster = objects.parse(EtcdCluster, found[0]) if found else None
+    cluster = _find_cluster(kubectl, name, place)
     agent = HelpersStatus(image=image) if image else find_agent(kubectl)
     catalog, damaged = read_catalog(kubectl, place.store, cluster, agent, verify=verify)
-    query = Query()
-    if cluster or place.schedule:
-        name = cluster.metadata.name if cluster else None
-        command = restore_command(kubectl.scope(kubectl.current_namespace()), name) if name else ""
-        query = read_inventory(kubectl).query(place, name, command)
+    query = _latest_query(kubectl, place, cluster)
     _print_catalog(query.part_of(catalog), query, store_url(place.store), is_verified=verify, output=output)
     backups = query.part_of(catalog).backups
     if count := len(catalog.backups) - len(backups):
@@ -84,6 +84,54 @@ def list_stored_backups(
         raise CommandError(f"The restore windows omit these damaged segments: {list_names(damaged)}.")
 
 
+def delete_stored_backups(
+    kubectl: Kubectl, name: str | None, place: Place, backups: Sequence[str], *, image: str | None, yes: bool
+) -> None:
+    """Delete backups from a store, with their segments and EtcdBackups. Raises `CommandError`."""
+    cluster = _find_cluster(kubectl, name, place)
+    agent = HelpersStatus(image=image) if image else find_agent(kubectl)
+    query, now = _latest_query(kubectl, place, cluster), datetime.now(UTC)
+    catalog = query.part_of(read_catalog(kubectl, place.store, cluster, agent)[0])
+    check_deletion(catalog, backups, now)
+    review = review_catalog(catalog, query, now)
+    deleted = [backup for backup in catalog.backups if backup.name in backups]
+    terminal.note(terminal.render(stored_backup_table(deleted, review, now, is_verified=False)))
+    terminal.note("These backups, and the segments that only they need, will be deleted permanently.")
+    if not yes:
+        terminal.confirm(backups[0], subject="first backup")
+    task = _store_task(place.store, cluster, "delete", *backups)
+    pod = with_pull_secrets(
+        task.build_pod(agent.image, {}, activeDeadlineSeconds=_DEADLINE_SECONDS), agent.pull_secrets
+    )
+    run_agent(kubectl, pod, task.build_policy({}), lambda _: None, field="count", outcome="Nothing was deleted")
+    for backup in objects.list_all(kubectl, EtcdBackup):
+        if backup.metadata.name in backups and place.has(backup):
+            kubectl.run("delete", objects.resource_name(EtcdBackup), backup.metadata.name, "--wait=false")
+    print("\n".join(f"{backup.name} deleted" for backup in deleted))
+
+
+def _find_cluster(kubectl: Kubectl, name: str | None, place: Place) -> EtcdCluster | None:
+    if name:
+        return objects.get(kubectl, EtcdCluster, name)
+    if place.schedule is None:
+        return None
+    found = kubectl.items(f"{objects.resource_name(EtcdCluster)}/{place.schedule.spec.cluster_ref.name}")
+    return objects.parse(EtcdCluster, found[0]) if found else None
+
+
+def _latest_query(kubectl: Kubectl, place: Place, cluster: EtcdCluster | None) -> Query:
+    if not (cluster or place.schedule):
+        return Query()
+    name = cluster.metadata.name if cluster else None
+    command = restore_command(kubectl.scope(kubectl.current_namespace()), name) if name else ""
+    return read_inventory(kubectl).query(place, name, command)
+
+
+def _store_task(store: Store, cluster: EtcdCluster | None, *arguments: str) -> StoreTask:
+    spec, name = cluster.spec if cluster else EtcdClusterSpec(), f"etcd-backups-{secrets.token_hex(3)}"
+    return StoreTask(name=name, store=store, arguments=arguments, settings=helper_settings(spec), network=spec.network)
+
+
 def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: bool, output: Output | None) -> None:
     now, windows = datetime.now(UTC), windows_of(catalog)
     if output:
@@ -91,10 +139,12 @@ def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: boo
         periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
         print(terminal.serialize({"items": items, "restoreWindows": periods}, output))
     elif catalog.backups:
-        latest = select(catalog, query, now)
-        print(terminal.render(stored_backup_table(catalog.backups, latest, now, is_verified=is_verified)))
+        review = review_catalog(catalog, query, now)
+        print(terminal.render(stored_backup_table(catalog.backups, review, now, is_verified=is_verified)))
         print_windows(windows)
-        terminal.note(f"\n{break_after_commands(describe_latest(latest, now))}")
+        if kept := describe_kept(catalog, review):
+            terminal.note(f"\n{kept}")
+        terminal.note(f"\n{break_after_commands(describe_latest(review, now))}")
     else:
         subject = f"No backups of {query.cluster.key}" if query.schedule else "No backups"
         hint = "" if url.endswith("/") else " (if the prefix is a folder, end it with a slash)"
@@ -105,15 +155,8 @@ def read_catalog(
     kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: HelpersStatus, *, verify: bool = False
 ) -> tuple[Catalog, list[str]]:
     """List the store with a temporary pod. With `verify`, also return the damaged segments. Raises `CommandError`."""
-    spec = cluster.spec if cluster else EtcdClusterSpec()
-    task = StoreTask(
-        name=f"etcd-backups-{secrets.token_hex(3)}",
-        store=store,
-        arguments=("list", "--verify") if verify else ("list",),
-        settings=helper_settings(spec),
-        network=spec.network,
-    )
-    deadline = _VERIFY_DEADLINE_SECONDS if verify else _LIST_DEADLINE_SECONDS
+    task = _store_task(store, cluster, "list", *(["--verify"] if verify else []))
+    deadline = _VERIFY_DEADLINE_SECONDS if verify else _DEADLINE_SECONDS
     pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)
     terminal.note(f"Reading {store_url(store)} with the temporary Pod {task.name} ({agent.image}).")
     reported = set()

@@ -1,5 +1,7 @@
 """Scheduled backups and their retention."""
 
+from dataclasses import replace
+
 import pytest
 
 from devtools.s3_server import S3Server
@@ -12,7 +14,7 @@ from e2e.framework.backups import (
     stored_files,
     wait_backup_state,
 )
-from e2e.framework.cluster import Etcd, Manifest
+from e2e.framework.cluster import Etcd, Manifest, fresh_namespace
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -37,12 +39,7 @@ def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) ->
     etcd.cluster.kubectl("-n", etcd.namespace, "label", "etcdbak", OLD, f"externaletcd.io/schedule={etcd.name}")
     wait_backup_state(etcd, OLD, "Completed")
     etcd.cluster.apply(schedule(etcd, s3_store(s3), retention={"keepLast": 1}))
-
-    def has_new_backup(observed: Manifest) -> bool:
-        return bool(observed.get("status", {}).get("lastBackup", {}).get("name", OLD) != OLD)
-
-    target = ("etcdbackupschedules", etcd.namespace, etcd.name)
-    status = etcd.cluster.wait_for_one(has_new_backup, *target, what="a scheduled backup", timeout=150)["status"]
+    status = wait_for_new_backup(etcd, OLD)
     etcd.cluster.apply(schedule(etcd, s3_store(s3), retention={"keepLast": 1}, suspend=True))
     assert {item["type"]: item["status"] for item in status["conditions"]} == {
         "UpToDate": "True",
@@ -53,6 +50,53 @@ def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) ->
     left = stored_files(s3)
     assert f"{status['lastBackup']['name']}.json" in left
     assert not [name for name in left if name.startswith(OLD)]
+
+
+def wait_for_new_backup(etcd: Etcd, previous: str = "") -> Manifest:
+    """Return the status of the schedule once its last backup is another one."""
+    return dict(
+        etcd.cluster.wait_for_one(
+            lambda raw: raw.get("status", {}).get("lastBackup", {}).get("name", previous) != previous,
+            "etcdbackupschedules",
+            etcd.namespace,
+            etcd.name,
+            what="a scheduled backup",
+            timeout=150,
+        )["status"]
+    )
+
+
+def test_backups_without_an_etcdbackup_expire_beside_a_drill(etcd: Etcd, s3: S3Server) -> None:
+    store = store_of(etcd, s3)
+    etcd.create(members=1)
+    apply_s3_secrets(etcd, s3)
+    etcd.put("key", "value")
+    etcd.cluster.apply(schedule(etcd, store))
+    orphaned = wait_for_new_backup(etcd)["lastBackup"]["name"]
+    etcd.cluster.delete("etcdbackups", etcd.namespace, orphaned)
+
+    with fresh_namespace(etcd.cluster) as namespace:
+        drill = replace(etcd, namespace=namespace)
+        apply_s3_secrets(drill, s3)
+        drill.create(members=1, bootstrap={"from": {"store": store}})
+        drill.cluster.apply(schedule(drill, store))
+        of_drill = wait_for_new_backup(drill)["lastBackup"]["name"]
+        reason = '--for=jsonpath={.status.conditions[?(@.type=="Ready")].reason}'
+        etcd.cluster.kubectl("-n", namespace, "wait", "etcdsched", etcd.name, f"{reason}=StoreShared", "--timeout=30s")
+        assert f"{orphaned}.json" in stored_files(s3)
+
+        etcd.cluster.apply(schedule(etcd, store, retention={"keepLast": 1}))
+        status = etcd.cluster.wait_for_one(
+            lambda raw: bool(raw["status"].get("internal", {}).get("expiredAfter")),
+            "etcdbackupschedules",
+            etcd.namespace,
+            etcd.name,
+            what="the deletion of orphaned backups",
+            timeout=150,
+        )["status"]
+        assert status["phase"] == "Active"
+        left = {name.partition(".")[0] for name in stored_files(s3)}
+        assert (orphaned in left, of_drill in left) == (False, True)
 
 
 def test_new_schedule_tests_its_store_at_once(etcd: Etcd, s3: S3Server) -> None:

@@ -29,7 +29,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
 from etcd_operator.core.backup.presence import encode_missing, present_backups
 from etcd_operator.core.backup.restore_history import former_cluster_ids, site_ids
-from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.catalog.expiry import count_orphaned
 from etcd_operator.core.catalog.summary import summarize
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
@@ -170,7 +170,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
 
 
 async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dict[str, Any]:
-    """Add "missing" and "catalog" to the result, as far as the store can be listed. This never fails the backup."""
+    """Add "missing", "orphaned" and "catalog", as far as the store can be listed. This never fails the backup."""
     result = {name: value for name, value in result.items() if name != "members"}  # The status does not need them.
     cluster = f"{task.namespace}/{task.cluster}"
     try:
@@ -180,6 +180,7 @@ async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dic
                 raise StoreError("The listing lacks this backup, so it is not up to date.")
             result["missing"] = encode_missing(task.expected, present_backups(files))
             if task.schedule and (catalog := await Survey(task.schedule, cluster).read(store, files)):
+                result["orphaned"] = count_orphaned(catalog, task.schedule, cluster, set(task.expected))
                 room = MAX_RESULT_BYTES - encoded_bytes(result)
                 result["catalog"] = summarize(catalog, task.schedule, cluster, max_bytes=room)
     except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
@@ -231,6 +232,7 @@ async def store_snapshot(
         recipients=tuple(task.recipients),
         history=tuple(task.history),
         safety_snapshot=task.safety_snapshot,
+        schedule=task.schedule,
         **source.manifest_fields(),
         key_ages=await source.read_key_ages() if source.read_key_ages else None,
         snapshot_bytes=upload.packer.snapshot.size,
@@ -285,13 +287,10 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
 def _reuse_existing(task: Task, existing: BackupManifest) -> dict[str, Any]:
     """Return the manifest of an earlier run. Raises `AgentError` if this task cannot use that backup."""
     if not task.owns(existing):
-        advice = "Choose another name. To restore the existing backup, set from.store and from.name in an EtcdRestore."
-        if parse_schedule_name(task.name):
-            advice = "If a drill or another cluster has a schedule with this name, give that its own prefix or path."
         raise AgentError(
             ErrorCode.BACKUP_EXISTS,
             f"The store already has backup {task.name}, taken from {existing.cluster} at {existing.completed_at}. "
-            + advice,
+            "Choose another name. To restore the existing backup, set from.store and from.name in an EtcdRestore.",
             retryable=False,
         )
     if set(existing.recipients) != set(task.recipients):

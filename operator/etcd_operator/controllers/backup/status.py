@@ -226,7 +226,11 @@ def _backup_details(observed: Observation) -> dict[str, Any]:
         # The agent accepts an existing backup only if it has the recipients of the spec.
         is_encrypted = bool(observed.backup.spec.recipients)
         catalog = observed.backup.status.internal.catalog or parse_summary(result.get("catalog"), observed.at)
-        internal = {"key_ages": result.get("key_ages"), "catalog": catalog}
+        internal = {
+            "key_ages": result.get("key_ages"),
+            "catalog": catalog,
+            "orphaned_backups": result.get("orphaned") or None,
+        }
         return {**_details_from_manifest(result), "encrypted": is_encrypted, "internal": internal}
     previous = observed.backup.status
     fields = EtcdBackupStatus.model_fields.keys() - _RECOMPUTED_FIELDS

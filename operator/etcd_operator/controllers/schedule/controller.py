@@ -16,8 +16,9 @@ from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
 from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.controllers.schedule.execute import ScheduleExecutor
-from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_recorder
+from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_expiry, with_recorder
 from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
+from etcd_operator.controllers.schedule.plan.expiry import failed_expiry, is_expiry_due, plan_expiry
 from etcd_operator.controllers.schedule.plan.recorder import (
     find_recording_problem,
     next_base_time,
@@ -29,6 +30,7 @@ from etcd_operator.controllers.schedule.plan.recorder import (
 )
 from etcd_operator.controllers.schedule.plan.replay_check import not_tested, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import (
+    abandon_deletions,
     expire_backup,
     obsolete_backups,
     paused_for_replay,
@@ -41,6 +43,7 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.controllers.schedule.state.recording import is_recording_restorable, should_record
 from etcd_operator.controllers.schedule.status import build_invalid_status, build_status
 from etcd_operator.core.backup.missing import set_presence
+from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
 from etcd_operator.core.backup.store_access import store_identity, store_url
 from etcd_operator.core.kube.conditions import has_changed, transition_events
@@ -96,8 +99,10 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         prunable, pause = await self._find_prunable(self._cache, observed, timetable)
         if plan.steps or observed.store_check or prunable or refuted_backups(observed):
             return None
+        if observed.expiry_pod or is_expiry_due(observed):
+            return None
         test = plan_replay_test(observed)
-        if plan_recorder(observed) or report_divergence(observed) or test.steps:
+        if plan_recorder(observed) or report_divergence(observed) or test.steps or abandon_deletions(observed):
             return None
         recording_problem = find_recording_problem(observed)
         status = build_status(observed, timetable, plan.problem, recording_problem, test.problem, pause)
@@ -133,8 +138,12 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         for record in prunable[:MAX_DELETIONS_PER_RECONCILE]:
             with suppress(Conflict, NotFound):  # The backup changed. The next reconcile evaluates it again.
                 await executor.execute(expire_backup(observed, record, prunable))
+        await executor.execute(abandon_deletions(observed))
         store_problem = await self._check_store(executor, observed)
-        problems = (store_problem, *await self._record(executor, observed), pause)
+        if not prunable:  # Otherwise the observation is out of date, and the next reconcile would replace the pod.
+            observed = await with_expiry(self._context, observed)
+        expiry_problem = await self._expire_orphaned(executor, observed)
+        problems = (store_problem, *await self._record(executor, observed), pause, expiry_problem)
         await self._update_status(memory.key, observed, build_status(observed, timetable, plan.problem, *problems))
         return _next_reconcile(observed, plan.requeue_after or requeue_delay(observed, timetable), *problems)
 
@@ -159,6 +168,15 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         except RejectedError as rejected:
             return recording_problem, test.problem or not_tested(rejected.problem.message)
         return recording_problem, test.problem
+
+    async def _expire_orphaned(self, executor: ScheduleExecutor, observed: Observation) -> Problem | None:
+        """Advance the deletion of expired backups that have no EtcdBackup, and return why it fails."""
+        plan = plan_expiry(observed)
+        try:
+            await executor.execute(plan.steps)
+        except RejectedError as rejected:
+            return failed_expiry(rejected.problem.message)
+        return plan.problem
 
     async def _check_store(self, executor: ScheduleExecutor, observed: Observation) -> Problem | None:
         """Advance the test of the store, and return why it has not passed."""
@@ -221,6 +239,8 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
     async def _update_status(self, key: Key, observed: Observation, new_status: EtcdBackupScheduleStatus) -> None:
         active = [condition for condition in new_status.conditions if condition.status == "True"]
         events = transition_events(observed.schedule.status.conditions, active, "Degraded", warning=True)
+        shared = [condition for condition in active if condition.reason == ScheduleReason.STORE_SHARED]
+        events += transition_events(observed.schedule.status.conditions, shared, "Ready", warning=True)
         await self._write_status(key, observed.raw, new_status, events)
 
 
@@ -230,6 +250,8 @@ def _any_backup(namespace: str) -> Key:
 
 def _next_reconcile(observed: Observation, run_delay: float | None, *problems: Problem | None) -> Result:
     delays = [run_delay, *(problem.requeue_after for problem in problems if problem)]
+    if observed.expiry:
+        delays.append(observed.expiry.poll_seconds)
     if (base_time := next_base_time(observed)) and base_time > observed.at:
         delays.append((base_time - observed.at).total_seconds())
     delay = min(filter(None, delays), default=None)

@@ -13,14 +13,18 @@ from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
+from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDCLUSTERS, PODS, PVCS
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
+from etcd_operator.controllers.schedule.plan.expiry import expiry_pod_name, expiry_run, is_expiry_due
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test
 from etcd_operator.controllers.schedule.plan.store_check import is_store_check_needed, store_check_task
 from etcd_operator.controllers.schedule.resources import destination_digest, recorder_name, recorder_selector
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
+from etcd_operator.core.backup.scheduled_names import parse_schedule_name
+from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.catalog.summary_status import parse_summary
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, RecorderReport
@@ -65,6 +69,7 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
         backups=sort_backups(backups, now),
         cluster=cluster_status,
         cluster_spec=cluster_spec,
+        expiry_pod=Pod.optional(await reader.get(PODS, namespace, expiry_pod_name(schedule))),
     )
     return replace(observed, store_check=await _find_store_check(reader, observed))
 
@@ -76,6 +81,28 @@ async def _find_store_check(reader: Reader, observed: Observation) -> StoreRun |
     if is_store_check_needed(observed) or await reader.get(PODS, schedule.metadata.namespace, task.name):
         return StoreRun(owner=schedule, task=task)
     return None
+
+
+async def with_expiry(context: Context, observed: Observation) -> Observation:
+    """Add the deletion of expired orphaned backups if it is due, unless a restore may use one of them."""
+    schedule, namespace = observed.schedule, observed.schedule.metadata.namespace
+    if not is_expiry_due(observed):
+        return observed
+    users = await find_backup_users(context.kube, namespace)
+    sources = (schedule.metadata.name, store_url(schedule.spec.store))
+    if any(any_base_of(source) in users for source in sources):
+        return observed
+    if schedule.metadata.name in map(parse_schedule_name, users):
+        return observed
+
+    def name_if_unlabeled(manifest: Manifest) -> str | None:
+        """Without its label, an EtcdBackup no longer expires. Nor must its data."""
+        backup = KubeObject(manifest)
+        is_unlabeled = backup.labels.get(SCHEDULE_LABEL) != schedule.metadata.name
+        return backup.name if is_unlabeled and parse_schedule_name(backup.name) == schedule.metadata.name else None
+
+    run = expiry_run(observed, await context.kube.scan(ETCDBACKUPS, namespace, name_if_unlabeled))
+    return replace(observed, expiry=await context.store_runs.observe(run))
 
 
 async def with_recorder(

@@ -63,6 +63,11 @@ def destination_digest(schedule: EtcdBackupSchedule) -> str:
     return digest({"store": store_identity(schedule.spec.store), "recipients": sorted(schedule.spec.recipients)})
 
 
+def backup_settings_digest(schedule: EtcdBackupSchedule) -> str:
+    """Identify the settings with which the pods of a new backup reach the store."""
+    return digest(schedule.spec.model_dump(include={"store", "helpers"}, exclude_defaults=True, mode="json"))
+
+
 def recorder_deployment(
     schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str], tag_key: str
 ) -> Manifest:

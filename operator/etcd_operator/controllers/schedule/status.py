@@ -8,7 +8,8 @@ from datetime import timedelta
 from etcd_operator.api.base import Condition
 from etcd_operator.api.schedule import BackupSummary, EtcdBackupScheduleStatus
 from etcd_operator.api.units import Quantity
-from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, find_pause
+from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause, describe_shared_store, find_pause
+from etcd_operator.controllers.schedule.plan.expiry import expired_after
 from etcd_operator.controllers.schedule.plan.recorder import describe_last_window
 from etcd_operator.controllers.schedule.plan.replay_check import last_test_result
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
@@ -47,8 +48,10 @@ def build_status(
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
     degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
     locks = _describe_locks(locked_backups(observed, timetable))
-    summary = sentences(up_to_date.message, describe_last_window(observed), locks)
-    ready = ConditionState("Ready", "True", ScheduleReason.SCHEDULED, summary)
+    warning = describe_shared_store(observed)
+    summary = sentences(warning, up_to_date.message, describe_last_window(observed), locks)
+    reason = ScheduleReason.STORE_SHARED if warning else ScheduleReason.SCHEDULED
+    ready = ConditionState("Ready", "True", reason, summary)
     phase = "Active"
     if pending:
         ready = ConditionState("Ready", "False", pending[0].reason, pending[0].message)
@@ -70,7 +73,7 @@ def build_status(
         held_backups=_held_summaries(observed, pause) or None,
         restore_windows=restore_windows(observed) or None,
         last_replay_test=last_test_result(observed),
-        internal=store_check_record(observed),
+        internal=store_check_record(observed).model_copy(update={"expired_after": expired_after(observed)}),
         size_trend=size_trend(observed.good_backups),
         conditions=_conditions(observed, up_to_date, degraded, ready),
     )
@@ -151,7 +154,8 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
     if observed.good_backups and (last := observed.good_backups[-1]).untested:
         message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
         return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
-    if blocked := next((backup for backup in observed.backups if backup.deletion_blocked), None):
+    undeletable = (backup for backup in observed.backups if backup.deletion_blocked)
+    if blocked := next((backup for backup in undeletable if backup not in observed.misconfigured_backups), None):
         message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
         return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
     if observed.cluster_spec is None:

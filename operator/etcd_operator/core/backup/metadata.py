@@ -50,6 +50,7 @@ class BackupManifest:
         corrupt: etcd reported that the members' data is inconsistent.
         history: Entries of the cluster's restore history. See `restore_history`.
         safety_snapshot: The backup has the data that a restore was about to replace.
+        schedule: The name of the EtcdBackupSchedule that took it, or "". A manual backup can have a similar name.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.
     """
@@ -78,6 +79,7 @@ class BackupManifest:
     corrupt: bool = False
     history: tuple[str, ...] = ()
     safety_snapshot: bool = False
+    schedule: str = ""
     recipients: tuple[str, ...] = ()
     verified: str = "None"
     verification_error: str = ""
@@ -109,7 +111,7 @@ class BackupManifest:
 
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. Those that may not fit are omitted."""
-        omitted = ("recipients", "history")
+        omitted = ("recipients", "history", "schedule")
         result = {name: value for name, value in asdict(self).items() if name not in omitted}
         if self.timeline_id != self.cluster_id:
             result["timeline_id"] = self.timeline_id
@@ -154,8 +156,9 @@ class BackupManifest:
             if not isinstance(item, int) or not 0 <= item < 2**63:
                 raise UnreadableManifestError(f"The backup manifest contains an invalid number: {item!r}.")
         # These fields are shown in terminals, and anyone who can write to the store can set them.
-        texts = (manifest.backup, manifest.namespace, manifest.cluster, manifest.cluster_id, manifest.etcd_version)
-        if not all(isinstance(text, str) and text.isprintable() for text in (*texts, manifest.verification_error)):
+        names = (manifest.backup, manifest.namespace, manifest.cluster, manifest.schedule, manifest.cluster_id)
+        texts = (*names, manifest.etcd_version, manifest.verification_error)
+        if not all(isinstance(text, str) and text.isprintable() for text in texts):
             raise UnreadableManifestError("The backup manifest contains invalid text.")
         if not re.fullmatch("[0-9a-f]{1,16}", manifest.cluster_id):
             raise UnreadableManifestError("The backup manifest contains an invalid cluster ID.")

@@ -82,6 +82,7 @@ class ScheduleReason(StrEnum):
 
     AS_EXPECTED = "AsExpected"
     SCHEDULED = "Scheduled"
+    STORE_SHARED = "StoreShared"
     CHECKING_STORE = "CheckingStore"
     STORE_NOT_READY = "StoreNotReady"
     SUSPENDED = "Suspended"

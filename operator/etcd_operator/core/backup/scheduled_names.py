@@ -1,18 +1,25 @@
-"""The names of the backups that a schedule creates: its own name, and a time in UTC.
+"""The names of the backups that a schedule creates: its own name, a time in UTC, and three letters.
 
 A run of the timetable has its scheduled minute. A second backup for the same run therefore causes a name conflict, so
 the operator needs no other record to prevent duplicates. An extra base for continuous backup also has the second.
+
+The letters come from the schedule's UID. A drill with the same manifests and prefix would otherwise take the names of
+the original's backups, and make those fail.
 """
 
+import hashlib
 import re
 from datetime import UTC, datetime
 
 _RUN_FORMAT, _EXTRA_FORMAT = "%Y%m%d-%H%M", "%Y%m%d-%H%M-%S"
-_NAME_PATTERN = re.compile(r"(.+)-(\d{8}-\d{4})(-\d\d)?")
+#: As in the names that Kubernetes generates, there are no vowels to form words.
+_LETTERS = "bcdfghjklmnpqrstvwxz"
+_NAME_PATTERN = re.compile(rf"(.+)-(\d{{8}}-\d{{4}})(-\d\d)?(-[{_LETTERS}]{{3}})?")
 
 
-def scheduled_name(schedule: str, time: datetime, *, is_extra: bool = False) -> str:
-    return f"{schedule}-{time:{_EXTRA_FORMAT if is_extra else _RUN_FORMAT}}"
+def scheduled_name(schedule: str, uid: str, time: datetime, *, is_extra: bool = False) -> str:
+    letters = "".join(_LETTERS[byte % len(_LETTERS)] for byte in hashlib.sha256(uid.encode()).digest()[:3])
+    return f"{schedule}-{time:{_EXTRA_FORMAT if is_extra else _RUN_FORMAT}}-{letters}"
 
 
 def parse_schedule_name(name: str) -> str:

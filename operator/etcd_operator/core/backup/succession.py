@@ -6,8 +6,8 @@ without key ages cannot rule that out. The earlier backups are then *held*: rete
 backup by default. The user ends this with an `Acceptance`, from which the comparison then starts.
 """
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Sequence, Set
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import pairwise
 
@@ -176,7 +176,21 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
     )
 
 
-def find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
+def protect_passed_over(succession: Succession, backups: Sequence[Contents], chosen: Set[str]) -> Succession:
+    """Extend the comparison of the `chosen` backups, whose data the user has restored or accepted, to all `backups`."""
+    whole = compare_backups(backups)
+    # Compared with unrelated data, a refilled cluster's last backup looks as good as the one before its wipe.
+    held = {item.name for item in whole.held} | _find_held_within(backups, {item.cluster_id for item in whole.held})
+    return replace(
+        succession,
+        # After a restore of a held backup, those that lacked its data must still not cause it to expire.
+        deficient=succession.deficient | (whole.deficient - chosen),
+        # Whoever restores other data may not know that a backup was held.
+        references=succession.references | held,
+    )
+
+
+def _find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
     """Return the names of the backups whose data the last backup of the same etcd cluster may lack."""
     groups = ([backup for backup in backups if backup.cluster_id == cluster_id] for cluster_id in cluster_ids)
     return frozenset(backup.name for group in groups for backup in compare_backups(group).held)

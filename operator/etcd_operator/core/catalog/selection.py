@@ -478,7 +478,7 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
             continue
         if ancestor.revision:  # If the volumes were rolled back, an earlier base can come closer to the fork.
             bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
-        elif find_rolled_back(list(map(_contents, bases))):
+        elif find_rolled_back(list(map(stored_contents, bases))):
             bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
@@ -500,7 +500,7 @@ def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | No
 
 def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
     by_name = {backup.name: backup for backup in backups}
-    return [by_name[contents.name] for contents in restorable_series(map(_contents, by_name.values()))]
+    return [by_name[contents.name] for contents in restorable_series(map(stored_contents, by_name.values()))]
 
 
 def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now: datetime) -> Failed | None:
@@ -567,7 +567,7 @@ def _find_held(
     ]
     if accepted_at:
         series = _since_acceptance(series, ancestry, accepted_at)
-    held = {contents.name for contents in compare_backups(list(map(_contents, series)), are_related=True).held}
+    held = {contents.name for contents in compare_backups(list(map(stored_contents, series)), are_related=True).held}
     # They are offered without a replay, because the recorded writes can include the deletion of their keys.
     return [Candidate.of(_point_at(catalog, base, base.revision)) for base in series if base.name in held]
 
@@ -586,7 +586,7 @@ def _since_acceptance(
     return [*nearest, *later] if is_restored and not is_accepted_backup else later
 
 
-def _contents(manifest: BackupManifest) -> Contents:
+def stored_contents(manifest: BackupManifest) -> Contents:
     return Contents(
         name=manifest.name,
         cluster_id=manifest.timeline_id,

@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any, Final
 
+from etcd_operator.core.backup.restore_history import lineage
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Candidate, find_held_backups, last_candidate
 from etcd_operator.core.catalog.timelines import KnownCluster, Timelines
@@ -23,6 +24,7 @@ def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: i
     head, which becomes another history if the EtcdCluster is created again.
     """
     cluster = KnownCluster(key=cluster_key)
+    other_cluster = _find_other_cluster(catalog, schedule, cluster.key)
     catalog = catalog.of_schedule(schedule, cluster.key)
     timelines = Timelines.of(catalog, cluster)
     heads = list(filter(timelines.has_data, timelines.heads()))
@@ -39,12 +41,24 @@ def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: i
         held = [*held[: MAX_HELD - 1], held[-1]]  # The first has the data from before all losses.
     while True:
         summary = {"histories": histories, "held": held, "omitted": len(heads) - len(histories)}
+        if other_cluster:
+            summary["other_cluster"] = other_cluster
         if encoded_bytes(summary) <= max_bytes or not (histories or held):
             return summary
         if len(held) > 1 or not histories:
             held = held[:-1]
         else:
             histories = histories[1:]
+
+
+def _find_other_cluster(catalog: Catalog, schedule: str, cluster: str) -> str:
+    """Return another EtcdCluster with backups of such a schedule, or "". An original need not hear of its drills."""
+    own_ids = {manifest.cluster_id for manifest in catalog.manifests if manifest.cluster_key == cluster}
+    for manifest in reversed(catalog.manifests):
+        has_own_data = not own_ids.isdisjoint(lineage(manifest.cluster_id, manifest.history))
+        if manifest.schedule == schedule and not has_own_data:
+            return manifest.cluster_key
+    return ""
 
 
 def _row(candidate: Candidate, last_time: datetime, *, is_stored: bool = True) -> list[Any]:

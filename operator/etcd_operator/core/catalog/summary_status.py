@@ -1,5 +1,6 @@
 """Reads a pod's `summary` of a catalog, and brings it up to date with what the cluster has done since."""
 
+import re
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Annotated
@@ -18,6 +19,7 @@ _ClusterId = Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
 _Name = Annotated[str, Field(pattern="^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Seconds = Annotated[int, Field(ge=0, lt=10**11)]
 _Number = Annotated[int, Field(ge=0, lt=2**63)]
+_CLUSTER_KEY = re.compile("[a-z0-9-]{1,63}/[a-z0-9.-]{1,63}")
 _Row = tuple[_ClusterId, _Seconds, _Seconds, _Name, _Number, _Number, bool, bool, bool]
 
 
@@ -25,6 +27,7 @@ class _Summary(BaseModel):
     histories: Annotated[list[_Row], Field(max_length=MAX_HISTORIES)]
     held: Annotated[list[_Row], Field(max_length=MAX_HELD)]
     omitted: _Number
+    other_cluster: str = ""
 
 
 def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
@@ -40,6 +43,7 @@ def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
         histories=tuple(map(_parse_row, summary.histories)) or None,
         omitted_histories=summary.omitted or None,
         held_backups=tuple(map(_parse_row, summary.held)) or None,
+        other_cluster=summary.other_cluster if _CLUSTER_KEY.fullmatch(summary.other_cluster) else None,
     )
 
 

@@ -76,7 +76,7 @@ STORE_POD_LABEL = f"{GROUP}/store-pod"
 CUSTOM_RESOURCES = f"{GROUP}/custom-resources"
 #: On a backup's pod that the operator stopped because it made no progress: the message for the status.
 STALL_MESSAGE = f"{GROUP}/stall-message"
-#: On helper pods, Jobs and claim templates, which are immutable: a digest of the user's settings for them.
+#: On helper pods, Jobs, claim templates and scheduled EtcdBackups: a digest of the user's settings at their creation.
 SETTINGS_DIGEST = f"{GROUP}/settings-digest"
 #: On an EtcdBackup or EtcdMigration: its cluster's settings for helper pods as JSON, for use after the cluster is gone.
 INHERITED_SETTINGS = f"{GROUP}/inherited-settings"

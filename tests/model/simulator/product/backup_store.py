@@ -46,6 +46,8 @@ class ObjectStore:
         #: The objects that something other than the product has deleted, and when it did.
         self.lost_at: dict[str, datetime] = {}
         self._is_read_only = False
+        #: Whether the credentials lack the permission to delete.
+        self.denies_deletions = False
         #: The complete backups by name, and all that were ever complete.
         self.backups: dict[str, StoredBackup] = {}
         self.history: list[StoredBackup] = []
@@ -117,6 +119,8 @@ class ObjectStore:
 
     async def delete(self, *names: str) -> bool:
         self._connect(is_write=True)
+        if self.denies_deletions:
+            raise StoreError("The store denied access.")
         for name in names:
             if name in self._objects and (until := await self.locked_until(name)) and until > self._clock():
                 raise ObjectLockedError(f"Object Lock protects {name} until {until:%Y-%m-%d %H:%M} UTC.")

@@ -10,22 +10,33 @@ from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
 
+from pydantic import TypeAdapter
+
 from etcd_operator.agent.backup import save, source
 from etcd_operator.agent.backup.check import check, summarize_store
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.backup.source import SnapshotSource
+from etcd_operator.agent.catalog.expiry import expire
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
 from etcd_operator.core.backup.key_ages import KeyAges
+from etcd_operator.core.catalog.expiry import ExpiryTask
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page, hex_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
-from etcd_operator.core.helper.protocol import NAME_VARIABLE, PRUNE_VARIABLE, TASK_VARIABLE, UID_VARIABLE, ErrorCode
+from etcd_operator.core.helper.protocol import (
+    NAME_VARIABLE,
+    PRUNE_VARIABLE,
+    STORE_VARIABLE,
+    TASK_VARIABLE,
+    UID_VARIABLE,
+    ErrorCode,
+)
 from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.applied import live_puts
@@ -42,6 +53,8 @@ from support.manifests import is_terminating
 
 #: Replaces the agent's limit, so that it samples the larger simulated clusters.
 SAMPLE_KEYS = 144
+#: A pod with this region cannot use the bucket.
+WRONG_REGION = "eu-centrl-1"
 _INTERRUPTED = agent_error("The pod was stopped before it finished.", code=ErrorCode.INTERRUPTED)
 
 
@@ -178,11 +191,17 @@ class Jobs:
     def _run_agent(self, container: Manifest) -> Manifest:
         """Run the container's subcommand, and return its termination message."""
         environment = {item["name"]: item.get("value", "") for item in container["env"]}
+        if WRONG_REGION in environment.get(STORE_VARIABLE, ""):
+            return agent_error("The bucket is in another region.", retryable=True, code=ErrorCode.STORE_ERROR)
         work: Coroutine[Any, Any, dict[str, Any] | None]
         if "check-store" in container["command"]:
             work = self._check_store(container["command"], environment[NAME_VARIABLE])
         elif container["command"][-1] == "select":
             work = self._downloads.select(container)
+        elif container["command"][-2] == "expire":
+            work = expire(
+                TypeAdapter(ExpiryTask).validate_json(container["command"][-1]), self._bucket, self._store.now
+            )
         elif "restore-keys" in container["command"]:
             work = self._key_restores.run(container)
         elif "replay-fetch" in container["command"]:

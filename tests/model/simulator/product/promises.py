@@ -282,8 +282,10 @@ class Promises:
         name = deleted.manifest.name
         if name in self._ledger.deletable_backups or deleted.serial in self._ledger.released_backups:
             return
-        backup = KubeObject(self._world.store.get("EtcdBackup", name) or {})
-        require(6, SCHEDULE_LABEL in backup.labels, f"nobody asked to delete the stored backup {name}")
+        backup = KubeObject.optional(self._world.store.get("EtcdBackup", name))
+        schedule = self._world.store.get("EtcdBackupSchedule", parse_schedule_name(name))
+        is_scheduled = SCHEDULE_LABEL in backup.labels if backup else schedule is not None
+        require(6, is_scheduled, f"nobody asked to delete the stored backup {name}")
         lost = self._rolled_back_keys_only_in(deleted)
         require(6, not lost, f"{name} expired with the last copy of {_some(lost)}, which a rollback has lost")
         if len(deleted.keys) * MIN_KEY_FRACTION < 10:

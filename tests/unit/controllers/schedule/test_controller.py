@@ -29,6 +29,10 @@ KEY = Key("EtcdBackupSchedule", "ns", "a")
 HALF_AN_HOUR = timedelta(minutes=30)
 
 
+def short_name(backup: str) -> str:
+    return backup.removeprefix("a-2026").removesuffix("-ddt")
+
+
 class World(Api):
     """A fake API server with a clock and a restartable controller."""
 
@@ -71,10 +75,10 @@ class World(Api):
 
     def terminating_backups(self) -> list[str]:
         found = [item["metadata"] for (kind, _, _), item in self.objects.items() if kind == "EtcdBackup"]
-        return [item["name"].removeprefix("a-2026") for item in found if item.get("deletionTimestamp")]
+        return [short_name(item["name"]) for item in found if item.get("deletionTimestamp")]
 
     def backups(self) -> list[str]:
-        return sorted(name.removeprefix("a-2026") for kind, _, name in self.objects if kind == "EtcdBackup")
+        return sorted(short_name(name) for kind, _, name in self.objects if kind == "EtcdBackup")
 
     def get_condition(self, condition: str) -> Manifest:
         conditions = self.named("EtcdBackupSchedule", "a")["status"]["conditions"]
@@ -95,7 +99,7 @@ def test_backup_is_created_on_schedule(world: World) -> None:
     assert world.backups() == []
     world.reconcile(NOW)
     assert world.backups() == ["1121-0900"]
-    created = world.named("EtcdBackup", "a-20261121-0900")
+    created = world.named("EtcdBackup", "a-20261121-0900-ddt")
     assert created["metadata"]["labels"] == {"externaletcd.io/schedule": "a"}
     assert created["spec"] == {
         "clusterRef": {"name": "a"},
@@ -108,7 +112,7 @@ def test_backup_is_created_on_schedule(world: World) -> None:
     world.reconcile()
     assert (
         world.get_condition("UpToDate")["message"]
-        == "The last successful backup is a-20261121-0900, taken at 2026-11-21 09:01 UTC."
+        == "The last successful backup is a-20261121-0900-ddt, taken at 2026-11-21 09:01 UTC."
     )
     assert world.too_old_gauge() == 0
 
@@ -134,9 +138,9 @@ def test_backup_that_is_expired_only_in_the_cache_is_kept(world: World, change: 
     if change == "retention is raised":
         world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 2}}})
     elif change == "newer backup is damaged":
-        world.change("EtcdBackup", "a-20261121-0930", {"status": {"phase": "Failed"}})
+        world.change("EtcdBackup", "a-20261121-0930-ddt", {"status": {"phase": "Failed"}})
     else:
-        world.put(restore(status={"phase": "Staging", "backup": "a-20261121-0900"}))
+        world.put(restore(status={"phase": "Staging", "backup": "a-20261121-0900-ddt"}))
     world.reconcile()
     assert (world.backups(), world.terminating_backups()) == (["1121-0900", "1121-0930"], [])
 
@@ -151,13 +155,13 @@ def test_crash_before_status_write_does_not_duplicate_backup(world: World, monke
             world.reconcile(NOW)
     world.restart()
     world.reconcile()
-    assert world.writes == ["create EtcdBackup a-20261121-0900", "status EtcdBackupSchedule a"]
+    assert world.writes == ["create EtcdBackup a-20261121-0900-ddt", "status EtcdBackupSchedule a"]
 
 
 def test_own_backups_trigger_reconcile(world: World) -> None:
     world.reconcile()
-    assert list(world.controller.dependents(Key("EtcdBackup", "ns", "a-20261121-0900"))) == [KEY]
-    assert not list(world.controller.dependents(Key("EtcdBackup", "other", "a-20261121-0900")))
+    assert list(world.controller.dependents(Key("EtcdBackup", "ns", "a-20261121-0900-ddt"))) == [KEY]
+    assert not list(world.controller.dependents(Key("EtcdBackup", "other", "a-20261121-0900-ddt")))
     assert not list(world.controller.dependents(Key("EtcdBackup", "ns", "a-by-hand")))
 
 
@@ -172,7 +176,7 @@ def test_old_backup_is_deleted_only_after_newer_one_succeeds(world: World) -> No
     world.finish()
     world.writes.clear()
     world.reconcile()
-    assert world.writes[0] == "patch EtcdBackup a-20261121-0900"
+    assert world.writes[0] == "patch EtcdBackup a-20261121-0900-ddt"
     world.reconcile()
     assert world.terminating_backups() == ["1121-0900"]
     world.reconcile()
@@ -183,7 +187,7 @@ def test_old_backup_is_deleted_only_after_newer_one_succeeds(world: World) -> No
 
 def test_backup_in_use_by_restore_is_retained(world: World) -> None:
     world.change("EtcdBackupSchedule", "a", {"spec": {"retention": {"keepLast": 1}}})
-    world.put(restore(status={"phase": "Staging", "backup": "a-20261121-0900"}))
+    world.put(restore(status={"phase": "Staging", "backup": "a-20261121-0900-ddt"}))
     for number in range(3):
         world.reconcile(NOW + number * HALF_AN_HOUR)
         world.finish()
@@ -199,9 +203,9 @@ def test_backup_in_use_by_restore_is_retained(world: World) -> None:
 @pytest.mark.parametrize(
     "source",
     [
-        {"backupRef": {"name": "a-20261121-0900"}},
-        {"scheduleRef": {"name": "a"}, "name": "a-20261121-0900"},
-        {"store": {"s3": {"bucket": "etcd"}}, "name": "a-20261121-0900"},
+        {"backupRef": {"name": "a-20261121-0900-ddt"}},
+        {"scheduleRef": {"name": "a"}, "name": "a-20261121-0900-ddt"},
+        {"store": {"s3": {"bucket": "etcd"}}, "name": "a-20261121-0900-ddt"},
         {"scheduleRef": {"name": "a"}},
     ],
 )
@@ -227,7 +231,7 @@ def test_replace_deletes_running_backup_but_not_its_replacement(world: World) ->
     world.reconcile(NOW)
     world.reconcile(NOW + HALF_AN_HOUR)
     assert world.terminating_backups() == ["1121-0900"]
-    replaced = world.named("EtcdBackup", "a-20261121-0900")
+    replaced = world.named("EtcdBackup", "a-20261121-0900-ddt")
     assert (replaced["spec"]["deletionPolicy"], replaced["metadata"]["finalizers"]) == (
         "Delete",
         [STORED_BACKUP_FINALIZER],
@@ -259,7 +263,7 @@ def test_wrong_store_is_reported_and_next_run_uses_correction(world: World) -> N
     world.finish("Pending", message="The claim does not exist.")
     world.reconcile()
     assert world.named("EtcdBackupSchedule", "a")["status"]["phase"] == "Degraded"
-    reported = "EtcdBackup a-20261121-0900 has not started. The claim does not exist."
+    reported = "EtcdBackup a-20261121-0900-ddt has not started. The claim does not exist."
     assert (world.get_condition("Degraded")["reason"], world.get_condition("Degraded")["message"]) == (
         "BackupPending",
         reported,
@@ -267,8 +271,20 @@ def test_wrong_store_is_reported_and_next_run_uses_correction(world: World) -> N
     world.change("EtcdBackupSchedule", "a", {"spec": {"store": {"volume": {"claimName": "backup"}}}})
     world.reconcile(NOW + HALF_AN_HOUR)
     assert world.backups() == ["1121-0930"]
-    assert world.named("EtcdBackup", "a-20261121-0930")["spec"]["store"]["volume"]["claimName"] == "backup"
+    assert world.named("EtcdBackup", "a-20261121-0930-ddt")["spec"]["store"]["volume"]["claimName"] == "backup"
     assert world.get_condition("Degraded")["status"] == "False"
+
+
+@pytest.mark.parametrize(("reason", "is_replaced"), [("Connecting", True), ("Retrying", True), ("Saving", False)])
+def test_correction_replaces_a_backup_unless_it_is_saving(world: World, reason: str, is_replaced: bool) -> None:
+    world.reconcile(NOW)
+    world.finish("Running", conditions=[condition("Complete", reason)])
+    world.reconcile()
+    assert world.terminating_backups() == []
+    world.change("EtcdBackupSchedule", "a", {"spec": {"store": {"volume": {"claimName": "backup"}}}})
+    world.reconcile()
+    expected = (["1121-0900", "1121-0901-00"], ["1121-0900"]) if is_replaced else (["1121-0900"], [])
+    assert (world.backups(), world.terminating_backups()) == expected
 
 
 def test_repeated_failures_escalate_to_overdue(world: World) -> None:
@@ -280,7 +296,7 @@ def test_repeated_failures_escalate_to_overdue(world: World) -> None:
     assert (degraded["status"], degraded["reason"]) == ("True", "BackupOverdue")
     assert degraded["message"] == (
         "A backup is overdue (3 runs failed or were missed). No backup has succeeded yet. "
-        "EtcdBackup a-20261121-1000 was not successful. No such bucket."
+        "EtcdBackup a-20261121-1000-ddt was not successful. No such bucket."
     )
     assert world.too_old_gauge() == 1
     assert [event.split(":")[0] for event in world.events] == ["BackupFailed", "BackupOverdue"]
@@ -328,10 +344,10 @@ def test_backup_from_lagging_member_is_not_last_backup(world: World) -> None:
     world.reconcile(NOW + HALF_AN_HOUR)
     world.finish(revision=20, warning="WithoutQuorum")
     world.reconcile()
-    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0900"
-    world.change("EtcdBackup", "a-20261121-0930", {"status": {"revision": 901}})
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0900-ddt"
+    world.change("EtcdBackup", "a-20261121-0930-ddt", {"status": {"revision": 901}})
     world.reconcile()
-    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930"
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930-ddt"
 
 
 def test_backups_of_another_cluster_are_ignored(world: World) -> None:
@@ -353,7 +369,7 @@ def test_rejected_backup_is_reported(world: World) -> None:
     world.rejected_kinds["EtcdBackup"] = "spec.verify: Unsupported value"
     assert [world.reconcile(NOW).requeue_after for _ in range(6)] == [2, 4, 8, 16, 30, 30]
     assert world.get_condition("UpToDate")["message"] == (
-        "No backup has succeeded yet. Cannot create EtcdBackup a-20261121-0900: spec.verify: Unsupported value. "
+        "No backup has succeeded yet. Cannot create EtcdBackup a-20261121-0900-ddt: spec.verify: Unsupported value. "
         "The operator retries until the cause is fixed."
     )
     assert world.get_condition("Ready")["status"] == "False"
@@ -387,17 +403,17 @@ def test_untested_backup_is_reported_and_expires_no_others(world: World) -> None
     for _ in range(3):
         world.reconcile()
     assert world.backups() == ["1121-0900", "1121-0930"]
-    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930"
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-0930-ddt"
     degraded = world.get_condition("Degraded")
     assert (degraded["reason"], degraded["message"]) == (
         "RestoreNotTested",
-        "EtcdBackup a-20261121-0930 is not fully verified. disk full",
+        "EtcdBackup a-20261121-0930-ddt is not fully verified. disk full",
     )
 
 
 def import_backup(world: World, day: int, state: str) -> None:
     """Recreate the backup of a day in November. Older backups get later creation timestamps."""
-    name = f"a-202611{day}-0900"
+    name = f"a-202611{day}-0900-ddt"
     metadata = {
         "name": name,
         "creationTimestamp": f"2026-11-21T08:00:{59 - day}Z",
@@ -419,7 +435,7 @@ def test_retention_orders_recreated_backups_by_their_original_time(world: World)
         import_backup(world, day, state)
     world.reconcile()
     assert world.terminating_backups() == ["1111-0900"]
-    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261112-0900"
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261112-0900-ddt"
 
 
 @pytest.mark.parametrize("state", ["Pending", "Running"])

@@ -405,8 +405,8 @@ def test_recreated_backup_with_unknown_contents_is_not_passed_over(state: str) -
 def test_run_that_finds_its_name_in_the_store_does_not_count_as_recent() -> None:
     world = Scheduled()
     world.reconcile(NOW)
-    annotations = {BACKUP_ID: "ns/a-20261121-0900/original"}
-    world.change("EtcdBackup", "a-20261121-0900", {"metadata": {"annotations": annotations}})
+    annotations = {BACKUP_ID: "ns/a-20261121-0900-ddt/original"}
+    world.change("EtcdBackup", "a-20261121-0900-ddt", {"metadata": {"annotations": annotations}})
     world.finish(startedAt="2026-11-01T00:00:00Z")
     world.reconcile()
     assert world.get_condition("UpToDate")["status"] == "False"
@@ -420,14 +420,14 @@ def test_operator_clock_that_is_behind_does_not_reorder_backups(keys: int, retai
     world.finish(keys=keys, revision=4)
     world.reconcile(NOW + HALF_AN_HOUR + timedelta(minutes=1))
     assert world.retained_keys() == retained
-    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-1030"
+    assert world.named("EtcdBackupSchedule", "a")["status"]["lastBackup"]["name"] == "a-20261121-1030-ddt"
 
 
 def test_refusal_after_a_collapse_lists_the_candidates() -> None:
     world = Scheduled(keepLast=2)
     world.run(900, 901, 0, 0)
-    assert "901 keys: from.name a-20261121-0930" in world.refusal()
-    assert "0 keys: from.name a-20261121-1030" in world.refusal()
+    assert "901 keys: from.name a-20261121-0930-ddt" in world.refusal()
+    assert "0 keys: from.name a-20261121-1030-ddt" in world.refusal()
 
 
 @pytest.mark.parametrize("later_runs", [(), (0, 0)])
@@ -438,7 +438,7 @@ def test_recreated_empty_cluster_is_restored_from_the_only_data_that_was_backed_
     world.run(*later_runs)
     point = world.select_latest()
     assert isinstance(point, Point)
-    assert point.base.name == "a-20261121-0900"
+    assert point.base.name == "a-20261121-0900-ddt"
 
 
 @pytest.mark.parametrize(("fork", "is_paused"), [("e1.1.e2", False), ("e1.2.e2", True), ("e1.end.e2", True)])

@@ -10,8 +10,9 @@ from hypothesis import strategies as st
 
 from etcd_operator.api.schedule import Retention
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
-from etcd_operator.controllers.schedule.plan.retention import expired_backups as expired_by
+from etcd_operator.controllers.schedule.plan.rules import active_limits
 from etcd_operator.controllers.schedule.state.observation import BackupRecord
+from etcd_operator.core.backup.retention import expired_backups as expired_by
 from etcd_operator.core.backup.succession import Succession
 from etcd_operator.core.timetable import Timetable
 from support.backups import raw_backup
@@ -26,7 +27,8 @@ HALF_HOURS = Timetable("*/30 * * * *", "UTC")
 
 
 def expired(backups: tuple[BackupRecord, ...], retention: Retention | None) -> tuple[BackupRecord, ...]:
-    return expired_by(backups, retention, HALF_HOURS, Succession())
+    limits = active_limits(schedule_observation(retention=retention))
+    return expired_by(backups, limits, HALF_HOURS, Succession()) if limits else ()
 
 
 def names(backups: tuple[BackupRecord, ...]) -> list[str]:

@@ -61,7 +61,7 @@ spec:
           description: |-
             EtcdBackupSchedule backs up an EtcdCluster periodically.
 
-            Each run creates an EtcdBackup named after the schedule and the time in UTC. Deleting the schedule does not delete its EtcdBackups, and deleting one of them yourself does not delete its stored data.
+            Each run creates an EtcdBackup named after the schedule and the time in UTC, with a suffix from the schedule's UID. Deleting the schedule does not delete its EtcdBackups. If you delete one of them yourself, its stored data stays until it expires.
           type: object
           properties:
             apiVersion:
@@ -548,9 +548,10 @@ spec:
                         ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 retention:
-                  description: When to delete EtcdBackups and their stored data. A backup is deleted only if it
-                    exceeds every limit that is set and a newer successful backup exists. Nothing is deleted while
-                    status.heldBackups is set. If omitted, all backups are retained.
+                  description: When to delete the schedule's backups, including those in the store that have no
+                    EtcdBackup. A backup is deleted only if it exceeds every limit that is set and a newer successful
+                    backup exists. Nothing is deleted while status.heldBackups is set. If omitted, all backups are
+                    retained.
                   type: object
                   x-kubernetes-validations:
                     - message: must specify keepLast, maxAge or both. To retain all backups, omit retention
@@ -937,6 +938,16 @@ spec:
                                 description: Whether its data was recently copied from one Kubernetes cluster to
                                   another, as in a drill or a failover.
                                 type: boolean
+                        otherCluster:
+                          description: NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix,
+                            and that is no copy of this one.
+                          type: string
+                          maxLength: 512
+                    expiredAfter:
+                      description: Name of the last backup after which the expired backups without an EtcdBackup
+                        were deleted.
+                      type: string
+                      maxLength: 512
                 conditions:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the

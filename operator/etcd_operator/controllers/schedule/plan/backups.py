@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.runs import Run
+from etcd_operator.controllers.schedule.resources import backup_settings_digest
 from etcd_operator.controllers.schedule.state.observation import MAX_CLOCK_SKEW, BackupRecord
 from etcd_operator.core.backup.identity import is_recreated
 from etcd_operator.core.backup.missing import Presence
@@ -13,7 +14,7 @@ from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.restorable import accepted_entries, contents_of
 from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_scheduled_time, scheduled_name
 from etcd_operator.core.backup.store_access import store_identity
-from etcd_operator.core.kube.names import GROUP, PRUNE_SEGMENTS, REPLACES_ANNOTATION, Manifest
+from etcd_operator.core.kube.names import GROUP, PRUNE_SEGMENTS, REPLACES_ANNOTATION, SETTINGS_DIGEST, Manifest
 
 #: Limits the names read from `REPLACES_ANNOTATION` to bound memory use. Anyone who can edit a backup can set it.
 _MAX_REPLACED_BACKUPS = 100
@@ -22,15 +23,17 @@ _MAX_REPLACED_BACKUPS = 100
 def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
     """Build the EtcdBackup for a run. It has no owner, so deleting the schedule keeps the backups."""
     spec, metadata = schedule.spec, schedule.metadata
-    replaces = {REPLACES_ANNOTATION: ",".join(record.name for record in run.replaces)} if run.replaces else {}
+    annotations = {SETTINGS_DIGEST: backup_settings_digest(schedule)}
+    if run.replaces:
+        annotations[REPLACES_ANNOTATION] = ",".join(record.name for record in run.replaces)
     return {
         "apiVersion": f"{GROUP}/v1alpha1",
         "kind": "EtcdBackup",
         "metadata": {
-            "name": scheduled_name(metadata.name, run.scheduled_at, is_extra=run.is_extra),
+            "name": scheduled_name(metadata.name, metadata.uid, run.scheduled_at, is_extra=run.is_extra),
             "namespace": metadata.namespace,
             "labels": {SCHEDULE_LABEL: metadata.name},
-            "annotations": replaces,
+            "annotations": annotations,
         },
         "spec": {
             "clusterRef": {"name": spec.cluster_ref.name},
@@ -62,6 +65,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         pending=status.phase == "Pending",
         stalled=bool(reasons & {BackupReason.POD_REJECTED, BackupReason.POD_PENDING}),
         retrying=BackupReason.RETRYING in reasons,
+        connecting=BackupReason.CONNECTING in reasons,
         deletion_blocked=BackupReason.DELETION_BLOCKED in reasons,
         completed=status.phase == "Completed",
         good=is_verified and status.warning != "Corrupt",
@@ -82,6 +86,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         is_extra=is_extra_base(metadata.name),
         has_released_segments=PRUNE_SEGMENTS in metadata.annotations,
         store=store_identity(etcd_backup.spec.store),
+        settings_digest=metadata.annotations.get(SETTINGS_DIGEST),
         recipients=etcd_backup.spec.recipients,
         etcd_version=status.etcd_version or "",
         started_at=status.started_at,
@@ -89,6 +94,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         presence=Presence.of(etcd_backup),
         accepted=accepted_entries(etcd_backup),
         catalog=status.internal.catalog,
+        orphaned_backups=status.internal.orphaned_backups or 0,
     )
 
 

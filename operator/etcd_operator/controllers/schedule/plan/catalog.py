@@ -68,6 +68,17 @@ def find_pause(observed: Observation) -> Pause:
     return Pause(histories=other_histories(catalog, known_to_store), is_unconfirmed=True)
 
 
+def describe_shared_store(observed: Observation) -> str:
+    """Warn that the same manifests use this prefix in another namespace, or return "" if they do not."""
+    catalog = _latest_catalog(observed)
+    if catalog is None or not catalog.other_cluster:
+        return ""
+    return (
+        f"The store also has backups of EtcdCluster {catalog.other_cluster}, so a restore that names only the store "
+        "must choose between the clusters. If this is a drill or a copy, give it its own prefix or path in spec.store."
+    )
+
+
 def _latest_catalog(observed: Observation) -> CatalogSummary | None:
     catalogs = (observed.backup_catalog, checked_catalog(observed), observed.recorder.catalog)
     return max(filter(None, catalogs), key=lambda catalog: catalog.time, default=None)

@@ -3,16 +3,17 @@
 from collections.abc import Collection, Iterator
 from itertools import pairwise
 
-from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS, Retention
+from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import base_of, replayable_recording
+from etcd_operator.core.backup.retention import Limits
 
 #: With only `keepLast`, that many bases that follow a gap are kept, but at least this many. It must exceed
 #: `PROMPT_EXTRA_BASES`, which counts the bases that remain.
 MIN_BASES_AFTER_GAPS = 9
 
 
-def surplus_bases(observed: Observation, retention: Retention, expired: Collection[BackupRecord]) -> list[BackupRecord]:
+def surplus_bases(observed: Observation, limits: Limits, expired: Collection[BackupRecord]) -> list[BackupRecord]:
     """Return the extra bases that no window needs, and the oldest ones if the recording has very many gaps."""
     if not any(backup.is_extra for backup in observed.backups):
         return []
@@ -29,7 +30,7 @@ def surplus_bases(observed: Observation, retention: Retention, expired: Collecti
         and backup.revision < last_revisions[backup.cluster_id]
     ]
     reachable = [backup for backup in _reachable_bases(observed, bases) if backup in extra]
-    limit = max(retention.keep_last or 0, MAX_RESTORE_WINDOWS if retention.max_age else MIN_BASES_AFTER_GAPS)
+    limit = max(limits.keep_last or 0, MAX_RESTORE_WINDOWS if limits.max_age_seconds else MIN_BASES_AFTER_GAPS)
     # One kind at a time, because the base from which another is reachable can be one of the oldest.
     return reachable or extra[:-limit]
 

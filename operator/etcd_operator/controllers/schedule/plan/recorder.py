@@ -158,13 +158,18 @@ def _describe_obstacle(schedule: EtcdBackupSchedule, obstacle: _Obstacle) -> str
 
 
 def find_extra_base(observed: Observation) -> Run | None:
-    """Return a backup if the recording has no sufficient base, the last one is lost, or a restore has ended."""
-    if any(not _is_of_earlier_data(observed, backup) for backup in observed.running_backups):
+    """Return a backup if the recording has no sufficient base, the last one is lost, or a restore has ended.
+
+    The same applies once the user has corrected the settings that kept the last backup from completing.
+    """
+    replaced = tuple(backup for backup in observed.misconfigured_backups if backup in observed.running_backups)
+    if any(not _is_of_earlier_data(observed, item) for item in observed.running_backups if item not in replaced):
         return None
     if not _needs_base(observed):
         return None
     not_before = next_base_time(observed)
-    return Run(scheduled_at=observed.at, is_extra=True) if not_before is None or not_before <= observed.at else None
+    is_due = not_before is None or not_before <= observed.at
+    return Run(scheduled_at=observed.at, replaces=replaced, is_extra=True) if is_due else None
 
 
 def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
@@ -176,9 +181,11 @@ def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
 def _needs_base(observed: Observation) -> bool:
     if _has_unstored_history(observed):
         return True
+    can_run = not observed.is_suspended and observed.cluster_spec is not None
+    if can_run and any(backup in observed.misconfigured_backups for backup in observed.backups[-1:]):
+        return True
     if span := current_span(observed):
         return not any(_is_sufficient(observed, backup, span) for backup in observed.base_backups)
-    can_run = not observed.is_suspended and observed.cluster_spec is not None
     return can_run and any(backup.is_missing or backup.is_damaged for backup in observed.backups[-1:])
 
 
@@ -219,7 +226,7 @@ def next_base_time(observed: Observation) -> datetime | None:
     last = observed.backups[-1] if observed.backups else None
     if last is None or not _needs_base(observed):
         return None
-    if _is_of_earlier_data(observed, last):
+    if _is_of_earlier_data(observed, last) or last in observed.misconfigured_backups:
         return None
     if not last.good:
         # Retention keeps a backup that is stored but corrupt or unverified. Repeating it would fill the store.

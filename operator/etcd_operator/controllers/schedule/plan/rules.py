@@ -10,12 +10,12 @@ from etcd_operator.controllers.schedule.plan.catalog import find_pause
 from etcd_operator.controllers.schedule.plan.extra_bases import surplus_bases
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
 from etcd_operator.controllers.schedule.plan.replay_check import untested_bases
-from etcd_operator.controllers.schedule.plan.retention import expired_backups
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import present_base
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.retention import Limits, expired_backups
 from etcd_operator.core.backup.store_access import backup_settings_problems
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS, STORED_BACKUP_FINALIZER
@@ -68,6 +68,16 @@ def obsolete_backups(observed: Observation, timetable: Timetable) -> list[Backup
     return [record for record in obsolete if not record.terminating and not record.is_locked(observed.at)]
 
 
+def abandon_deletions(observed: Observation) -> tuple[Step, ...]:
+    """Release the incomplete backups whose wrong settings also block their deletion. Those settings cannot change."""
+    body = {"spec": {"deletionPolicy": "Retain"}}
+    return tuple(
+        MergePatch(kind="EtcdBackup", name=record.name, uid=record.uid, body=body, may_be_gone=True)
+        for record in observed.misconfigured_backups
+        if record.deletion_blocked and record.deletion_policy == "Delete"
+    )
+
+
 def locked_backups(observed: Observation, timetable: Timetable) -> list[BackupRecord]:
     """Return the expired backups that stay because the store locks them. They remain restorable until then."""
     if not any(record.is_locked(observed.at) for record in observed.backups):
@@ -76,17 +86,23 @@ def locked_backups(observed: Observation, timetable: Timetable) -> list[BackupRe
     return [record for record in expired if not record.terminating and record.is_locked(observed.at)]
 
 
+def active_limits(observed: Observation) -> Limits | None:
+    """Return the limits of retention, or None while nothing may expire."""
+    spec = observed.schedule.spec
+    if spec.retention is None or observed.succession.held or find_pause(observed):
+        return None
+    max_age_seconds = spec.retention.max_age.total_seconds() if spec.retention.max_age else None
+    return Limits(
+        keep_last=spec.retention.keep_last, max_age_seconds=max_age_seconds, is_continuous=spec.continuous.enabled
+    )
+
+
 def _expired_backups(observed: Observation, timetable: Timetable) -> tuple[BackupRecord, ...]:
-    spec, succession = observed.schedule.spec, observed.succession
-    if spec.retention is None or succession.held or find_pause(observed):
+    if (limits := active_limits(observed)) is None:
         return ()
-    expired = expired_backups(observed.backups, spec.retention, timetable, succession)
-    if spec.continuous.enabled and spec.retention.max_age:
-        # The oldest moment within maxAge is replayed from a base that is older.
-        oldest_base = [record for record in expired if record.good and not record.terminating][-1:]
-        expired = tuple(record for record in expired if record not in oldest_base)
+    expired = expired_backups(observed.backups, limits, timetable, observed.succession)
     needed = (*(untested_bases(observed) or ()), present_base(observed))
-    obsolete = (*expired, *surplus_bases(observed, spec.retention, expired))
+    obsolete = (*expired, *surplus_bases(observed, limits, expired))
     return tuple(record for record in obsolete if record not in needed)
 
 

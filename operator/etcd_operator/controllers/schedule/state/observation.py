@@ -9,12 +9,14 @@ from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.controllers.schedule.resources import backup_settings_digest
 from etcd_operator.core.backup.lineage import cluster_lineage, cluster_timeline_id
 from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.restore_history import Acceptance, acceptances, forks
+from etcd_operator.core.backup.retention import AgingBackup
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.backup.store_pod import StoreRun
-from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, find_held_within
+from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, protect_passed_over
 from etcd_operator.core.catalog.known_cluster import known_cluster_of
 from etcd_operator.core.catalog.timelines import KnownCluster, came_with
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -29,53 +31,41 @@ MAX_CLOCK_SKEW = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupRecord:
+class BackupRecord(AgingBackup):
     """An EtcdBackup that belongs to the schedule.
 
     Attributes:
-        created_at: Creation time according to the API server.
-        running: The backup has not finished. It may not have started.
         completed: The backup can be restored, although it may be unverified or corrupt.
-        good: The backup is complete and verified, and etcd reported no corruption.
         pending: The backup cannot start.
         stalled: A pod of the backup is rejected or cannot start. An earlier attempt may have stored data.
         retrying: An attempt failed or made no progress, and the next one has not reported progress yet.
+        connecting: The current attempt has not reached the store and a member yet.
         deletion_blocked: The backup is terminating, and its stored data cannot be deleted.
-        confirmed: A quorum confirmed that no writes are missing, and the test restore ran if one was requested.
         untested: The requested test restore did not run.
-        revision: The etcd revision of the snapshot, or 0 until it is stored.
         snapshot_bytes: Uncompressed size.
         stored_bytes: Size in the store.
         contents: What decides whether this backup can stand in for the earlier ones.
         replaces: Names of the unfinished backups that this one replaced.
         message: The backup's status message.
         locked_until: The store refuses to delete the backup before this time.
-        is_extra: Continuous backup needed it as a base. It is not a run of the timetable.
         has_released_segments: Retention has deleted the segments that follow it.
         store: See `store_identity`.
+        settings_digest: See `backup_settings_digest`. None if it is unknown.
         is_damaged: It was complete, but a restore has rejected its data.
         presence: None unless the backup is complete or its files are missing.
         accepted: See `accepted_entries`.
-        catalog: What its pod found in the store.
+        catalog, orphaned_backups: What its pod found in the store.
     """
 
-    name: str
     uid: str
     resource_version: str
-    scheduled_at: datetime
-    created_at: datetime
-    running: bool
-    good: bool
     completed: bool = False
     pending: bool = False
     stalled: bool = False
     retrying: bool = False
+    connecting: bool = False
     deletion_blocked: bool = False
-    confirmed: bool = True
     untested: bool = False
-    terminating: bool = False
-    cluster_id: str = ""
-    revision: int = 0
     snapshot_bytes: int = 0
     stored_bytes: int = 0
     contents: Contents
@@ -85,23 +75,27 @@ class BackupRecord:
     message: str = ""
     locked_until: datetime | None = None
     completed_at: datetime | None = None
-    is_extra: bool = False
     has_released_segments: bool = False
     store: str = ""
+    settings_digest: str | None = None
     recipients: tuple[str, ...] = ()
     etcd_version: str = ""
-    #: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
-    recreated: bool = False
     started_at: datetime | None = None
     is_damaged: bool = False
     presence: Presence | None = None
     accepted: tuple[str, ...] = ()
     catalog: CatalogSummary | None = None
+    orphaned_backups: int = 0
 
     @property
     def taken_at(self) -> datetime:
         """The time that the store has for the backup."""
         return self.started_at or self.created_at
+
+    @property
+    def is_progressing(self) -> bool:
+        is_waiting = self.pending or self.stalled or self.retrying or self.connecting
+        return self.running and not self.terminating and not is_waiting
 
     @property
     def is_missing(self) -> bool:
@@ -159,6 +153,9 @@ class Observation:
     #: The test of the latest segments if it is due, and the pod of a test, which may be another one.
     replay_test: StoreRun | None = None
     replay_pod: Pod | None = None
+    #: The deletion of expired orphaned backups if it can run now, and the pod of such a deletion.
+    expiry: StoreRun | None = None
+    expiry_pod: Pod | None = None
 
     @property
     def is_suspended(self) -> bool:
@@ -260,22 +257,14 @@ class Observation:
         if recreated and not recreated[-1].completed:
             names.add(recreated[-1].name)
         series = [replace(item.contents, has_segments=self.has_segments) for item in backups if item.name in names]
-        whole, accepted_at = compare_backups(series), self.accepted_at
+        accepted_at = self.accepted_at
         later = {backup.name for backup in backups if accepted_at and backup.taken_at >= accepted_at} & names
         if accepted_at is None or not later:
-            return whole
+            return compare_backups(series)
         chosen = [contents for contents in series if contents.name in later]
         restored = self._restored_backup(series, chosen, accepted_at)
         succession = compare_backups([restored, *chosen], are_related=True) if restored else compare_backups(chosen)
-        # Compared with unrelated data, a refilled cluster's last backup looks as good as the one before its wipe.
-        held = {item.name for item in whole.held} | find_held_within(series, {item.cluster_id for item in whole.held})
-        return replace(
-            succession,
-            # After a restore of a held backup, those that lacked its data must still not cause it to expire.
-            deficient=succession.deficient | (whole.deficient - later),
-            # Whoever restores other data may not know that a backup was held.
-            references=succession.references | held,
-        )
+        return protect_passed_over(succession, series, later)
 
     def _restored_backup(
         self, series: list[Contents], chosen: list[Contents], accepted_at: datetime
@@ -294,6 +283,14 @@ class Observation:
         return tuple(
             backup for backup in self.backups if backup.running and not backup.terminating and not backup.recreated
         )
+
+    @property
+    def misconfigured_backups(self) -> tuple[BackupRecord, ...]:
+        """Backups that have failed or are stuck, with settings that the schedule no longer has, as after a typo."""
+        current = backup_settings_digest(self.schedule)
+        outdated = (backup for backup in self.backups if backup.settings_digest not in (None, current))
+        incomplete = (backup for backup in outdated if not backup.revision and not backup.recreated)
+        return tuple(backup for backup in incomplete if not backup.is_progressing)
 
     @property
     def replaced_backups(self) -> tuple[BackupRecord, ...]:

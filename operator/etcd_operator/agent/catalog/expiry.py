@@ -1,0 +1,58 @@
+"""Delete stored backups without an EtcdBackup's help: those that have expired, or those that the user names."""
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.continuous.prune import prune
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.catalog import read_catalog
+from etcd_operator.agent.store.errors import ObjectLockedError
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.agent.store.survey import Survey
+from etcd_operator.core.backup.metadata import manifest_name
+from etcd_operator.core.backup.presence import DATA_NAME
+from etcd_operator.core.catalog.expiry import ExpiryTask, find_expired, find_released_segments
+from etcd_operator.core.catalog.listing import Catalog
+
+
+async def expire(task: ExpiryTask, store: BackupStore, now: datetime) -> None:
+    """Delete the expired orphaned backups. A locked one waits for a later run. Raises `StoreError`."""
+    if catalog := await Survey(task.schedule, task.cluster).read(store, await store.list()):
+        with suppress(ObjectLockedError):
+            await delete_backups(store, catalog, find_expired(catalog, task, now))
+
+
+async def delete_backups(store: BackupStore, catalog: Catalog, names: Sequence[str]) -> None:
+    """Delete the backups and the segments that only they need. Raises `StoreError`.
+
+    The manifests are deleted last, so that a rerun still finds out what the other files belong to.
+    """
+    for task in find_released_segments(catalog, set(names)):
+        await prune(task, store)
+    data_files = [match for file in await store.list() if (match := DATA_NAME.fullmatch(file))]
+    lock = None
+    for name in names:
+        try:
+            await store.delete(*(match[0] for match in data_files if match[1] == name), manifest_name(name))
+            print(f"Deleted backup {name}.", flush=True)
+        except ObjectLockedError as error:  # A legal hold on one backup must not keep the others.
+            lock = error
+    if lock:
+        raise lock
+
+
+async def expire_main(task: str) -> None:
+    """Run an `ExpiryTask` in JSON against the store that the environment names."""
+    await expire(TypeAdapter(ExpiryTask).validate_json(task), open_store(os.environ), datetime.now(UTC))
+
+
+async def delete_main(names: Sequence[str]) -> dict[str, Any]:
+    """Delete backups from the store that the environment names."""
+    store = open_store(os.environ)
+    await delete_backups(store, await read_catalog(store), names)
+    return {"count": len(names)}
