@@ -87,10 +87,10 @@ def started(child: str, parent_revision: int, revision: int) -> tuple[str, ...]:
 
 
 def accepted(cluster_id: str, minute: int) -> tuple[str, ...]:
-    return (Acceptance(cluster_id=cluster_id, time=at(minute)).entry,)
+    return (Acceptance(timeline_id=cluster_id, time=at(minute)).entry,)
 
 
 def find_other_histories(catalog: Catalog, cluster: KnownCluster) -> list[Timeline]:
     """Return the heads that have data and are not the cluster's present timeline."""
     timelines = Timelines.of(catalog, cluster)
-    return [head for head in timelines.heads() if timelines.has_data(head) and head.cluster_id != cluster.cluster_id]
+    return [head for head in timelines.heads() if timelines.has_data(head) and head.timeline_id != cluster.timeline_id]

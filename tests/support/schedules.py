@@ -34,7 +34,7 @@ def schedule_observation(
 def make_backup(scheduled: datetime = SCHEDULE_CREATED_AT, *, state: str = "good", **other: Any) -> BackupRecord:
     """Build a scheduled backup. `state` is "good", "failed" or "running"."""
     name = f"a-{scheduled:%Y%m%d-%H%M}"
-    defaults = {"uid": f"u-{name}", "resource_version": "1", "cluster_id": "e1", "snapshot_bytes": 2**20}
+    defaults = {"uid": f"u-{name}", "resource_version": "1", "timeline_id": "e1", "snapshot_bytes": 2**20}
     fields = {
         "running": state == "running",
         "good": state == "good",
@@ -48,7 +48,7 @@ def make_backup(scheduled: datetime = SCHEDULE_CREATED_AT, *, state: str = "good
         **fields,
         **other,
     }
-    contents = Contents(name=values["name"], cluster_id=values["cluster_id"], revision=values.get("revision", 0))
+    contents = Contents(name=values["name"], timeline_id=values["timeline_id"], revision=values.get("revision", 0))
     return BackupRecord(**values, contents=contents)
 
 

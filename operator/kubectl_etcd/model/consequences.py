@@ -89,7 +89,7 @@ def _of_point(cluster: EtcdCluster, source: Source, point: Point, now: datetime)
         lines.append(point.note)
     if point.needs_replay:
         lines.append("Users and roles that you manage yourself return to their state in that backup.")
-    lines += _origin_warning(cluster, point.cluster_key, point.cluster_id)
+    lines += _origin_warning(cluster, point.cluster_key, point.timeline_id)
     if base.corrupt or not base.confirmed:
         lines.append(_BACKUP_WARNINGS["Corrupt" if base.corrupt else "WithoutQuorum"])
     return lines

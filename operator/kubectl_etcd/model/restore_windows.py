@@ -10,7 +10,7 @@ from rich.text import Text
 from etcd_operator.api.continuous import RestoreWindow
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import NEXT_SEGMENT_TIMEOUT
-from etcd_operator.core.continuous.segments import cluster_id_of
+from etcd_operator.core.continuous.segments import timeline_id_in
 from etcd_operator.core.continuous.windows import Base, Target, find_windows
 from etcd_operator.core.kube.timestamps import timestamp
 from kubectl_etcd.model.formats import duration, relative, table
@@ -44,7 +44,7 @@ def windows_of(catalog: Catalog) -> Windows:
     bases = [Base.of(manifest) for manifest in catalog.bases]
     return {
         schedule: [
-            RestoreWindow(cluster_id=cluster_id_of(window.timeline), start=window.start, end=window.end)
+            RestoreWindow(cluster_id=timeline_id_in(window.timeline), start=window.start, end=window.end)
             for window in windows
         ]
         for schedule, recording in catalog.recordings.items()

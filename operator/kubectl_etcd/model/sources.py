@@ -180,7 +180,7 @@ def preview_point(catalog: Catalog, query: Query, place: Place, cluster: EtcdClu
         raise CommandError(f"Nothing was restored from {store_url(place.store)}. {point.message}")
     base = point.base
     is_named = bool(query.schedule or query.name)
-    if not (is_named or cluster.status.empty or is_related(point.cluster_key, point.cluster_id, cluster)):
+    if not (is_named or cluster.status.empty or is_related(point.cluster_key, point.timeline_id, cluster)):
         raise CommandError(
             f"Backup {base.name} is from {point.cluster_key}, and unrelated to the data of EtcdCluster "
             f"{cluster.metadata.name}. Check the store's prefix or path. To use that data, run "
@@ -232,7 +232,7 @@ def describe_later_data(
     backups = [backup for backup in inventory.backups_of(cluster) if backup.status.keys != 0]
     schedules = inventory.schedules_of(cluster)
     if point:
-        reached: _End | None = _End(time=point.time, cluster_id=point.cluster_id, revision=point.revision)
+        reached: _End | None = _End(time=point.time, cluster_id=point.timeline_id, revision=point.revision)
     else:
         own = _ends(list(filter(place.has, backups)), list(filter(place.has, schedules)), known, now)
         reached = max((end for end, _, _ in own), key=lambda end: end.time, default=None)

@@ -97,7 +97,7 @@ def check_deletion(catalog: Catalog, names: Collection[str], now: datetime) -> N
                 "Nothing was deleted, because a restore to the latest point would then be refused. Delete the earlier "
                 "backups too, starting with the oldest."
             )
-        if (after.cluster_id, after.revision) != (before.cluster_id, before.revision):
+        if (after.timeline_id, after.revision) != (before.timeline_id, before.revision):
             raise CommandError(
                 f"Nothing was deleted, because the latest point needs {before.base.name}. Take a backup first."
             )

@@ -32,7 +32,7 @@ from etcd_operator.core.backup.restore_history import TimelineStart
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.catalog.log import parse_log
 from etcd_operator.core.continuous.protocol import PruneTask
-from etcd_operator.core.continuous.segments import cluster_id_of
+from etcd_operator.core.continuous.segments import timeline_id_in
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.helper.protocol import STORE_VARIABLE, ErrorCode
@@ -430,7 +430,7 @@ async def test_recording_of_a_rolled_back_volume_continues_only_in_a_new_timelin
         recorded = await lab.wait_until_stored()
         assert not recorder.report().diverged_timeline
         await lab.roll_back_volume()
-        cluster_id = cluster_id_of(await wait_for_divergence(recorder))
+        cluster_id = timeline_id_in(await wait_for_divergence(recorder))
         for number in range(5):
             await lab.put(b"new-%d" % number)
         await asyncio.sleep(2.1)  # The recorder connects again twice.

@@ -261,7 +261,7 @@ async def test_recording_shows_the_revision_before_the_deletion(lab: Lab, guest:
         await lab.back_up()
         guest.kubectl("replace", "--raw=/api/v1/namespaces/shop/finalize", "-f", "-", stdin=namespace | {"spec": {}})
         selection = Selection(objects=("namespace/shop",))
-        cluster = KnownCluster(key=base.cluster_key, cluster_id=base.cluster_id)
+        cluster = KnownCluster(key=base.cluster_key, timeline_id=base.cluster_id)
         query = Query(cluster=cluster, deletion=DeletionQuery(selection=selection, requested_at=datetime.now(UTC)))
         result = await select_point(query, lab.store)
     assert (result["name"], result["replayed_revision"], "deleted_at" in result) == (base.name, began - 1, True)
@@ -283,7 +283,7 @@ async def test_deletion_that_ended_while_no_recorder_ran_is_found(lab: Lab, gues
     async with lab.recording():
         deletion = DeletionQuery(selection=Selection(objects=("namespace/shop",)), requested_at=datetime.now(UTC))
         await lab.wait_until_stored(await lab.put(b"/marker"))
-        cluster = KnownCluster(key=base.cluster_key, cluster_id=base.cluster_id)
+        cluster = KnownCluster(key=base.cluster_key, timeline_id=base.cluster_id)
         result = await select_point(Query(cluster=cluster, deletion=deletion), lab.store)
     assert result["replayed_revision"] == began - 1
 

@@ -30,7 +30,7 @@ from support.encryption import RECIPIENT
 from support.plugin import NOW, backup, cluster, days
 
 COMMAND = "kubectl etcd restore -n team a"
-KNOWN = KnownCluster(key="team/a", cluster_id="e1")
+KNOWN = KnownCluster(key="team/a", timeline_id="e1")
 
 
 def schedule(
@@ -207,7 +207,7 @@ def test_later_data_in_another_store_is_named(other: Any, flags: str | None) -> 
 
 @pytest.mark.parametrize(("fork", "is_named"), [("140", False), ("end", True)], ids=["restore", "quorum recovery"])
 def test_writes_that_a_restore_has_undone_are_not_later_data(fork: str, is_named: bool) -> None:
-    known = KnownCluster(key="team/a", cluster_id="e2", history=("e1/replaced", f"e1.{fork}.e2.1/source"))
+    known = KnownCluster(key="team/a", timeline_id="e2", history=("e1/replaced", f"e1.{fork}.e2.1/source"))
     objects = inventory(backup("b", age=0, clusterID="e1", revision=141))
     assert bool(describe_later_data(objects, PLACE, known, latest_point(), COMMAND, NOW)) == is_named
 

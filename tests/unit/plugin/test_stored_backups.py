@@ -29,7 +29,7 @@ PRODUCTION = (
 DRILL = scheduled("d1", 80, 9000, namespace="drill", history=forked("c1", 3000, "d1", 70))
 
 
-@pytest.mark.parametrize("query", [Query(), Query(cluster=KnownCluster(key="ns/a", cluster_id="c1"))])
+@pytest.mark.parametrize("query", [Query(), Query(cluster=KnownCluster(key="ns/a", timeline_id="c1"))])
 def test_each_cluster_has_its_latest_point(query: Query) -> None:
     _, drill, production = describe_latest(review_catalog(catalog(*PRODUCTION, DRILL), query, NOW), NOW).splitlines()
     assert drill.startswith("  drill/a: The latest point is revision 9000 ")

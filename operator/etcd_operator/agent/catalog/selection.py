@@ -44,7 +44,7 @@ async def _find_point_before_deletion(query: Query, store: BackupStore) -> tuple
     """Return the point and the time of the deletion, or None if none is wanted or recorded."""
     if query.deletion is None:
         return None
-    timeline = timeline_of(query.cluster.key.partition("/")[0], query.cluster.cluster_id)
+    timeline = timeline_of(query.cluster.key.partition("/")[0], query.cluster.timeline_id)
     while True:
         catalog, now = query.part_of(await read_catalog(store)).of_timeline(timeline), datetime.now(UTC)
         if not is_in_next_segment(query.deletion.requested_at, catalog, now):

@@ -153,7 +153,7 @@ class _FirstPass:
         await self.add(parent, origin.parent_revision)
         checksum = await asyncio.to_thread(planner.compute_keys_checksum)
         if (planner.revision, checksum) != (origin.parent_revision, origin.checksum):
-            cause = f"Cluster ID {branch.cluster_id} started with other writes than those that the store has."
+            cause = f"Cluster ID {branch.timeline_id} started with other writes than those that the store has."
             raise await parent.give_up(Unusable(cause), planner.revision)
         planner.bump(origin.revision)
         self._fingerprints = array("Q", [fingerprint_of((), (), planner.keys)])

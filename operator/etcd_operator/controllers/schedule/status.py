@@ -192,8 +192,8 @@ def _held_summaries(observed: Observation, pause: Pause) -> tuple[BackupSummary,
 
 def _backup_summary(backup: BackupRecord) -> BackupSummary:
     size = Quantity.from_bytes(backup.snapshot_bytes) if backup.snapshot_bytes else None
-    keys, cluster_id = backup.contents.keys, backup.cluster_id or None
-    return BackupSummary(name=backup.name, time=backup.created_at, size=size, keys=keys, cluster_id=cluster_id)
+    keys, timeline_id = backup.contents.keys, backup.timeline_id or None
+    return BackupSummary(name=backup.name, time=backup.created_at, size=size, keys=keys, cluster_id=timeline_id)
 
 
 def _conditions(observed: Observation, *states: ConditionState) -> tuple[Condition, ...]:

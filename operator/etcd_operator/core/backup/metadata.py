@@ -107,7 +107,7 @@ class BackupManifest:
     @property
     def acceptance(self) -> Acceptance:
         """The acceptance of this backup's data. It is in `history` only if the user has requested it."""
-        return Acceptance(cluster_id=self.timeline_id, time=parse_timestamp(self.started_at))
+        return Acceptance(timeline_id=self.timeline_id, time=parse_timestamp(self.started_at))
 
     def to_result(self) -> dict[str, Any]:
         """Return the fields for the agent's termination message. Those that may not fit are omitted."""

@@ -41,7 +41,7 @@ STALLED_BACKUP_REASONS = (
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
     """Return the acceptance that the backup has made and stored, if any."""
     cluster_id, time = backup.timeline_id, backup.status.started_at
-    return Acceptance(cluster_id=cluster_id, time=time) if cluster_id and time and backup.status.accepted else None
+    return Acceptance(timeline_id=cluster_id, time=time) if cluster_id and time and backup.status.accepted else None
 
 
 def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
@@ -55,7 +55,7 @@ def contents_of(backup: EtcdBackup) -> Contents:
     ages = backup.status.internal.key_ages
     return Contents(
         name=backup.metadata.name,
-        cluster_id=backup.timeline_id,
+        timeline_id=backup.timeline_id,
         keys=backup.status.keys,
         revision=backup.status.revision,
         key_ages=KeyAges(**ages.model_dump(by_alias=False)) if ages else None,

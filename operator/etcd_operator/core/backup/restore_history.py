@@ -108,14 +108,14 @@ class Origin:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Acceptance:
-    """The user's choice of this etcd cluster's data over all other data that the EtcdCluster had until `time`."""
+    """The user's choice of this timeline's data over all other data that the EtcdCluster had until `time`."""
 
-    cluster_id: str
+    timeline_id: str
     time: datetime
 
     @property
     def entry(self) -> str:
-        return f"{self.cluster_id}.{int(self.time.timestamp())}{ACCEPTED_SUFFIX}"
+        return f"{self.timeline_id}.{int(self.time.timestamp())}{ACCEPTED_SUFFIX}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -250,15 +250,17 @@ def site_ids(history: Iterable[str]) -> set[str]:
 def acceptances(history: Iterable[str]) -> list[Acceptance]:
     """Return the acceptances in a history, in no particular order."""
     return [
-        Acceptance(cluster_id=match[1], time=datetime.fromtimestamp(int(match[2]), UTC))
+        Acceptance(timeline_id=match[1], time=datetime.fromtimestamp(int(match[2]), UTC))
         for match in filter(None, map(_ACCEPTANCE.fullmatch, history))
     ]
 
 
 def latest_acceptances(history: Iterable[str]) -> tuple[str, ...]:
-    """Return the entry of the last acceptance of each etcd cluster. It covers the earlier ones."""
-    by_cluster = {choice.cluster_id: choice for choice in sorted(acceptances(history), key=lambda choice: choice.time)}
-    latest = sorted(by_cluster.values(), key=lambda choice: (choice.time, choice.cluster_id))[-MAX_ACCEPTANCES:]
+    """Return the entry of the last acceptance of each timeline. It covers the earlier ones."""
+    by_timeline = {
+        choice.timeline_id: choice for choice in sorted(acceptances(history), key=lambda choice: choice.time)
+    }
+    latest = sorted(by_timeline.values(), key=lambda choice: (choice.time, choice.timeline_id))[-MAX_ACCEPTANCES:]
     return tuple(choice.entry for choice in latest)
 
 

@@ -43,7 +43,7 @@ class AgingBackup:
     good: bool
     confirmed: bool = True
     terminating: bool = False
-    cluster_id: str = ""
+    timeline_id: str = ""
     revision: int = 0
     is_extra: bool = False
     recreated: bool = False
@@ -63,7 +63,7 @@ def expired_backups(
         return ()
     protected_names = last_of_each_timeline(backups) | succession.references
     # Keep a recreated EtcdBackup whose stored data could not be found or verified. That data may still be the last good
-    # backup of an earlier etcd cluster.
+    # backup of an earlier timeline.
     protected_names |= {backup.name for backup in backups if backup.recreated and not backup.good}
     expired = tuple(
         record
@@ -92,7 +92,7 @@ def last_of_each_timeline(backups: Sequence[AgingBackup]) -> set[str]:
     return {
         record.name
         for group in (good, confirmed, by_revision)
-        for record in {record.cluster_id: record for record in group}.values()
+        for record in {record.timeline_id: record for record in group}.values()
     }
 
 

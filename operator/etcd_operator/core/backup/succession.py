@@ -33,10 +33,10 @@ HOLD_EXPLANATION = (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Contents:
-    """What is known about the data in one backup. `cluster_id` is "" and `keys` is None if they are unknown."""
+    """What is known about the data in one backup. `timeline_id` is "" and `keys` is None if they are unknown."""
 
     name: str
-    cluster_id: str = ""
+    timeline_id: str = ""
     keys: int | None = None
     revision: int | None = None
     key_ages: KeyAges | None = None
@@ -53,27 +53,27 @@ class Contents:
 
     def continues(self, earlier: "Contents") -> bool:
         """Return whether this backup's data is known to descend from that of the earlier backup."""
-        if earlier.cluster_id == self.cluster_id:
+        if earlier.timeline_id == self.timeline_id:
             return True
         # The history has no order, so any foreign backup may have been restored last.
         former_ids, source_ids = former_timeline_ids(self.history), source_cluster_ids(self.history)
-        foreign_sources = source_ids - former_ids - lineage(earlier.cluster_id, earlier.history)
-        return earlier.cluster_id in former_ids | source_ids and not foreign_sources
+        foreign_sources = source_ids - former_ids - lineage(earlier.timeline_id, earlier.history)
+        return earlier.timeline_id in former_ids | source_ids and not foreign_sources
 
     def was_undone(self, later_history: Iterable[str]) -> bool:
         """Return whether a restore is known to have gone back to before this backup."""
-        restored = restored_revision(later_history, self.cluster_id)
+        restored = restored_revision(later_history, self.timeline_id)
         return restored is not None and self.revision is not None and restored < self.revision
 
     def is_ahead_of(self, later: "Contents") -> bool:
-        """Return whether the revision of one etcd cluster went backward, as after a rollback of its volumes.
+        """Return whether the revision of one timeline went backward, as after a rollback of its volumes.
 
         Backups that overlap can read their revisions in either order, and a member without a quorum can be behind.
         """
         if not (self.completed_at and later.started_at and self.revision and later.revision):
             return False
         is_comparable = self.completed_at < later.started_at and later.is_confirmed and not self.is_corrupt
-        return is_comparable and self.cluster_id == later.cluster_id and self.revision > later.revision
+        return is_comparable and self.timeline_id == later.timeline_id and self.revision > later.revision
 
     @property
     def permanent_keys(self) -> int | None:
@@ -97,7 +97,7 @@ class Contents:
 
     def has_lost_recorded_keys(self, earlier: "Contents") -> bool:
         """Return whether both backups are empty, although the segments between them have keys."""
-        has_writes = self.cluster_id == earlier.cluster_id and (self.revision or 0) > (earlier.revision or 0)
+        has_writes = self.timeline_id == earlier.timeline_id and (self.revision or 0) > (earlier.revision or 0)
         return earlier.has_segments and has_writes and self.keys == earlier.keys == 0
 
     def has_replaced_keys(self, earlier: "Contents") -> bool:
@@ -118,7 +118,7 @@ class Contents:
 class Succession:
     """The result of comparing a series of backups."""
 
-    #: The best of the held backups for each etcd cluster ID, oldest first. Each loss of most keys and each rollback
+    #: The best of the held backups for each timeline, oldest first. Each loss of most keys and each rollback
     #: of the volumes starts a new count. The last backup before a rollback is included. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
@@ -135,10 +135,10 @@ def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
     """
     series, max_revisions = list[Contents](), dict[str, int]()
     for backup in backups:
-        revision, max_revision = backup.revision or 0, max_revisions.get(backup.cluster_id, 0)
+        revision, max_revision = backup.revision or 0, max_revisions.get(backup.timeline_id, 0)
         if backup.is_confirmed or revision >= max_revision:
             series.append(backup)
-        max_revisions[backup.cluster_id] = max(revision, max_revision)
+        max_revisions[backup.timeline_id] = max(revision, max_revision)
     while series and series[-1].is_corrupt:
         series.pop()
     return series
@@ -153,7 +153,7 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
     if not series:
         return Succession()
     latest = series[-1]
-    related_ids = frozenset(backup.cluster_id for backup in series) if are_related else _related_cluster_ids(series)
+    related_ids = frozenset(backup.timeline_id for backup in series) if are_related else _related_timeline_ids(series)
     references = set[str]()
     # Without the largest backup, a collapse in several steps would expire its own evidence.
     largest = max(reversed(series), key=_key_count)
@@ -166,7 +166,7 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
     for part in _split_at_losses(series):
         held = [backup for backup in part if backup.name in rolled_back or backup.name in with_lost_keys]
         # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
-        best.update(_best_by_cluster_id(held, deficient), _best_by_cluster_id(held, deficient | unchecked))
+        best.update(_best_by_timeline_id(held, deficient), _best_by_timeline_id(held, deficient | unchecked))
         if part[-1].name in rolled_back:
             best.add(part[-1])
     return Succession(
@@ -180,7 +180,7 @@ def protect_passed_over(succession: Succession, backups: Sequence[Contents], cho
     """Extend the comparison of the `chosen` backups, whose data the user has restored or accepted, to all `backups`."""
     whole = compare_backups(backups)
     # Compared with unrelated data, a refilled cluster's last backup looks as good as the one before its wipe.
-    held = {item.name for item in whole.held} | _find_held_within(backups, {item.cluster_id for item in whole.held})
+    held = {item.name for item in whole.held} | _find_held_within(backups, {item.timeline_id for item in whole.held})
     return replace(
         succession,
         # After a restore of a held backup, those that lacked its data must still not cause it to expire.
@@ -190,9 +190,9 @@ def protect_passed_over(succession: Succession, backups: Sequence[Contents], cho
     )
 
 
-def _find_held_within(backups: Sequence[Contents], cluster_ids: Iterable[str]) -> frozenset[str]:
-    """Return the names of the backups whose data the last backup of the same etcd cluster may lack."""
-    groups = ([backup for backup in backups if backup.cluster_id == cluster_id] for cluster_id in cluster_ids)
+def _find_held_within(backups: Sequence[Contents], timeline_ids: Iterable[str]) -> frozenset[str]:
+    """Return the names of the backups whose data the last backup of the same timeline may lack."""
+    groups = ([backup for backup in backups if backup.timeline_id == timeline_id] for timeline_id in timeline_ids)
     return frozenset(backup.name for group in groups for backup in compare_backups(group).held)
 
 
@@ -201,18 +201,18 @@ def describe_backups(backups: Sequence[Contents]) -> str:
     listing = ", ".join(
         f"{backup.name} (contents unknown)"
         if backup.keys is None
-        else f"{backup.name} ({backup.keys} keys, cluster ID {backup.cluster_id})"
+        else f"{backup.name} ({backup.keys} keys, cluster ID {backup.timeline_id})"
         for backup in backups[:_MAX_DESCRIBED]
     )
     return f"{listing} and {len(backups) - _MAX_DESCRIBED} more" if len(backups) > _MAX_DESCRIBED else listing
 
 
-def _related_cluster_ids(series: Sequence[Contents]) -> frozenset[str]:
-    """Return the IDs of the etcd clusters whose data is known to live on in the last backup."""
-    related = {series[-1].cluster_id: series[-1]}
+def _related_timeline_ids(series: Sequence[Contents]) -> frozenset[str]:
+    """Return the IDs of the timelines whose data is known to live on in the last backup."""
+    related = {series[-1].timeline_id: series[-1]}
     for backup in reversed(series):
-        if backup.cluster_id not in related and any(later.continues(backup) for later in related.values()):
-            related[backup.cluster_id] = backup
+        if backup.timeline_id not in related and any(later.continues(backup) for later in related.values()):
+            related[backup.timeline_id] = backup
     return frozenset(related)
 
 
@@ -226,18 +226,18 @@ def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]
     latest = series[-1]
     names, smallest_later, smallest_since_restore = set(), latest, latest
     for backup in reversed(series):
-        is_unrelated = backup.cluster_id not in related_ids and backup.max_permanent_keys != 0
+        is_unrelated = backup.timeline_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
         is_still_collapsed = has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)
-        is_replaced = backup.cluster_id in related_ids and latest.has_replaced_keys(backup)
+        is_replaced = backup.timeline_id in related_ids and latest.has_replaced_keys(backup)
         may_be_replaced = latest.key_ages is None and backup is not latest and backup.max_permanent_keys != 0
         is_only_recorded = smallest_since_restore.has_lost_recorded_keys(backup)
         lacks_keys = is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded
         if is_unrelated or lacks_keys:
             names.add(backup.name)
-        if backup.cluster_id in related_ids:
+        if backup.timeline_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
-        if backup.cluster_id in related_ids and not backup.was_undone(history):
+        if backup.timeline_id in related_ids and not backup.was_undone(history):
             smallest_since_restore = min(smallest_since_restore, backup, key=_key_count)
     return names
 
@@ -247,11 +247,11 @@ def find_rolled_back(series: Sequence[Contents]) -> set[str]:
     names = set()
     lowest_later: dict[str, Contents] = {}
     for backup in reversed(series):
-        later = lowest_later.get(backup.cluster_id)
+        later = lowest_later.get(backup.timeline_id)
         if later and backup.is_ahead_of(later):
             names.add(backup.name)
         elif backup.is_confirmed and not backup.is_corrupt:
-            lowest_later[backup.cluster_id] = min(later or backup, backup, key=_revision)
+            lowest_later[backup.timeline_id] = min(later or backup, backup, key=_revision)
     return names
 
 
@@ -270,7 +270,7 @@ def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> 
     names, largest_earlier, last_complete = set(), series[0], series[0]
     for backup in series:
         has_collapsed = backup.has_fewer_keys(largest_earlier, COLLAPSE_FRACTION)
-        if backup.cluster_id not in related_ids or has_collapsed or backup.has_replaced_keys(last_complete):
+        if backup.timeline_id not in related_ids or has_collapsed or backup.has_replaced_keys(last_complete):
             names.add(backup.name)
         else:
             last_complete = backup
@@ -278,16 +278,16 @@ def _find_deficient(series: Sequence[Contents], related_ids: frozenset[str]) -> 
     return frozenset(names)
 
 
-def _best_by_cluster_id(held: Sequence[Contents], deficient: frozenset[str]) -> tuple[Contents, ...]:
-    """Return, for each etcd cluster ID, the last backup that has about as many keys as the largest one.
+def _best_by_timeline_id(held: Sequence[Contents], deficient: frozenset[str]) -> tuple[Contents, ...]:
+    """Return, for each timeline, the last backup that has about as many keys as the largest one.
 
-    A deficient backup counts only if its etcd cluster has no other.
+    A deficient backup counts only if its timeline has no other.
     """
-    intact_ids = {backup.cluster_id for backup in held if backup.name not in deficient}
-    backups = [backup for backup in held if backup.name not in deficient or backup.cluster_id not in intact_ids]
-    largest = {backup.cluster_id: backup for backup in sorted(backups, key=_key_count)}
-    complete = [item for item in backups if not item.has_fewer_keys(largest[item.cluster_id], TURNOVER_FRACTION)]
-    return tuple({backup.cluster_id: backup for backup in complete}.values())
+    intact_ids = {backup.timeline_id for backup in held if backup.name not in deficient}
+    backups = [backup for backup in held if backup.name not in deficient or backup.timeline_id not in intact_ids]
+    largest = {backup.timeline_id: backup for backup in sorted(backups, key=_key_count)}
+    complete = [item for item in backups if not item.has_fewer_keys(largest[item.timeline_id], TURNOVER_FRACTION)]
+    return tuple({backup.timeline_id: backup for backup in complete}.values())
 
 
 def _revision(backup: Contents) -> int:

@@ -31,14 +31,14 @@ class ExpiryTask:
     """What a pod needs to know about a schedule to delete its expired orphaned backups.
 
     Attributes:
-        cluster, cluster_id: "NAMESPACE/NAME" of the EtcdCluster, and the ID of its present timeline.
+        cluster, timeline_id: "NAMESPACE/NAME" of the EtcdCluster, and the ID of its present timeline.
         existing: The `fingerprint` of the name of each EtcdBackup. The pod leaves those backups to the operator.
         unconfirmed: Those of them that must not cause others to expire. A manifest does not show every reason.
     """
 
     schedule: str
     cluster: str
-    cluster_id: str
+    timeline_id: str
     limits: Limits
     cron: str
     time_zone: str
@@ -77,7 +77,7 @@ def find_expired(catalog: Catalog, task: ExpiryTask, now: datetime) -> list[str]
     """
     query = Query(cluster=KnownCluster(key=task.cluster), schedule=task.schedule)
     latest = select(catalog, query, now)
-    if not isinstance(latest, Point) or latest.base.timeline_id != task.cluster_id:
+    if not isinstance(latest, Point) or latest.base.timeline_id != task.timeline_id:
         return []
     catalog = query.part_of(catalog)
     kept, succession = find_kept(catalog, query, latest), _compare_with_latest(catalog, query, latest)
@@ -93,7 +93,7 @@ def find_expired(catalog: Catalog, task: ExpiryTask, now: datetime) -> list[str]
 
 def find_kept(catalog: Catalog, query: Query, latest: Point) -> dict[str, KeptReason]:
     """Return the backups of one cluster that only the user deletes, by name. `latest` is the result of the query."""
-    own_ids = {item.timeline.cluster_id for item in _ancestry(Timelines.of(catalog, query.cluster), latest)}
+    own_ids = {item.timeline.timeline_id for item in _ancestry(Timelines.of(catalog, query.cluster), latest)}
     own_sites = site_ids(entry for item in catalog.manifests if item.timeline_id in own_ids for entry in item.history)
     schedules = {manifest.schedule for manifest in catalog.manifests}
     last_names = {name for item in schedules for name in last_of_each_timeline(_scheduled_backups(catalog, item))}
@@ -109,7 +109,7 @@ def find_kept(catalog: Catalog, query: Query, latest: Point) -> dict[str, KeptRe
         if query.schedule not in ("", manifest.schedule):
             return KeptReason.OTHER_SCHEDULE
         if manifest.name in last_names:
-            return None if manifest.timeline_id == latest.cluster_id else KeptReason.LAST_OF_TIMELINE
+            return None if manifest.timeline_id == latest.timeline_id else KeptReason.LAST_OF_TIMELINE
         return KeptReason.HELD if manifest.name in references else None
 
     return {backup.name: reason for backup in catalog.backups if (reason := find_reason(backup.manifest))}
@@ -120,7 +120,9 @@ def _compare_with_latest(catalog: Catalog, query: Query, latest: Point) -> Succe
     timelines = Timelines.of(catalog, query.cluster)
     ancestry, history = _ancestry(timelines, latest), timelines.histories[latest.cluster_key]
     fork_of = {fork.child: fork for fork in forks(history)}
-    explicit = [choice.time for choice in acceptances(history) if not came_with(choice, fork_of.get(choice.cluster_id))]
+    explicit = [
+        choice.time for choice in acceptances(history) if not came_with(choice, fork_of.get(choice.timeline_id))
+    ]
     series = _taken_since(catalog.bases, max(explicit, default=None))
     recent = _taken_since(series, timelines.accepted_at(ancestry[0].timeline))
     chosen = [base for base in recent if any(ancestor.includes(base) for ancestor in ancestry)]
@@ -134,7 +136,7 @@ def _compare_with_latest(catalog: Catalog, query: Query, latest: Point) -> Succe
 
 
 def _ancestry(timelines: Timelines, point: Point) -> list[Ancestor]:
-    timeline = timelines.find(point.cluster_id)
+    timeline = timelines.find(point.timeline_id)
     assert timeline is not None
     return timelines.ancestry(timeline)
 
@@ -153,7 +155,7 @@ def _scheduled_backups(catalog: Catalog, schedule: str) -> list[AgingBackup]:
             created_at=parse_timestamp(manifest.started_at),
             good=manifest.name in good_names,
             confirmed=manifest.confirmed,
-            cluster_id=manifest.timeline_id,
+            timeline_id=manifest.timeline_id,
             revision=manifest.revision,
             is_extra=is_extra_base(manifest.name),
         )

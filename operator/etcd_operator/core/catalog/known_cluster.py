@@ -12,4 +12,4 @@ def known_cluster_of(key: str, status: EtcdClusterStatus | None, accepted: Itera
     history = cluster_id_entries(status.restore_history or ()) if status else frozenset()
     cluster_id = status.bootstrap.cluster_id if status and status.bootstrap else ""
     timeline_id = timeline_id_of(cluster_id, history)
-    return KnownCluster(key=key, cluster_id=timeline_id, history=tuple(sorted(history.union(accepted))))
+    return KnownCluster(key=key, timeline_id=timeline_id, history=tuple(sorted(history.union(accepted))))

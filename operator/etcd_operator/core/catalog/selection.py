@@ -85,8 +85,8 @@ class Point:
     note: str = ""
 
     @property
-    def cluster_id(self) -> str:
-        return self.branch.cluster_id if self.branch else self.base.timeline_id
+    def timeline_id(self) -> str:
+        return self.branch.timeline_id if self.branch else self.base.timeline_id
 
     @property
     def cluster_key(self) -> str:
@@ -115,7 +115,7 @@ class Candidate:
         may_be_drill: See `Timelines.drills_behind`.
     """
 
-    cluster_id: str
+    timeline_id: str
     time: datetime
     cluster: str = ""
     name: str = ""
@@ -128,7 +128,7 @@ class Candidate:
     @classmethod
     def of(cls, point: Point) -> Self:
         return cls(
-            cluster_id=point.cluster_id,
+            timeline_id=point.timeline_id,
             time=point.time,
             cluster=point.cluster_key,
             name=point.base.name,
@@ -189,7 +189,7 @@ def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Ca
     """Return the last point of a timeline."""
     point = _last_point(catalog, timelines.ancestry(head)[: 1 if head.is_stored else None])
     if point is None:
-        return Candidate(cluster_id=head.cluster_id, time=head.last_time)
+        return Candidate(timeline_id=head.timeline_id, time=head.last_time)
     return replace(Candidate.of(point), may_be_drill=bool(timelines.drills_behind(head)))
 
 
@@ -217,7 +217,7 @@ def _describe_point(point: Point, query: Query) -> str:
 
 def _describe_candidate(candidate: Candidate, query: Query) -> str:
     origin = "" if candidate.cluster in ("", query.cluster.key) else f" of {candidate.cluster}"
-    facts = f"Cluster ID {candidate.cluster_id}{origin}, until {timestamp(candidate.time)}"
+    facts = f"Cluster ID {candidate.timeline_id}{origin}, until {timestamp(candidate.time)}"
     if not candidate.name:
         return f"{facts}: no usable backup."
     if candidate.is_safety_snapshot:
@@ -318,8 +318,8 @@ def _name_advice(query: Query) -> str:
 def _find_living_ancestors(catalog: Catalog, base: BackupManifest, cluster: KnownCluster) -> list[Timeline]:
     """Return the heads that the backup's data was copied from, as in a drill, unless the cluster has that data now."""
     timelines = Timelines.of(catalog, cluster)
-    by_id = {timeline.cluster_id: timeline for timeline in timelines.all}
-    own = timelines.ancestry(by_id[cluster.cluster_id]) if cluster.cluster_id in by_id else []
+    by_id = {timeline.timeline_id: timeline for timeline in timelines.all}
+    own = timelines.ancestry(by_id[cluster.timeline_id]) if cluster.timeline_id in by_id else []
     if any(ancestor.includes(base) for ancestor in own):
         return []
     ancestors = [ancestor.timeline for ancestor in timelines.ancestry(by_id[base.timeline_id])[1:]]
@@ -340,7 +340,7 @@ def _point_at(catalog: Catalog, base: BackupManifest, revision: int, branch: Bra
 
 
 def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revision: int) -> dict[str, Point]:
-    """Return, by cluster ID, the points of descendants that a replay from one of the bases reaches at the revision."""
+    """Return, by timeline ID, the points of descendants that a replay from one of the bases reaches at the revision."""
     routes = ((base, route) for base in bases if (route := find_route(Base.of(base), revision, catalog.recording)))
 
     def suitability(item: tuple[BackupManifest, list[Branch]]) -> tuple[bool, int, tuple[bool, str]]:
@@ -349,7 +349,7 @@ def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revis
         return is_before_fork, -len(route), _suitability_as_base(base)
 
     best = {route[-1]: base for base, route in sorted(routes, key=suitability)}
-    return {branch.cluster_id: _point_at(catalog, base, revision, branch) for branch, base in best.items()}
+    return {branch.timeline_id: _point_at(catalog, base, revision, branch) for branch, base in best.items()}
 
 
 # --- The latest point
@@ -405,7 +405,7 @@ def _find_snapshot_without_outcome(catalog: Catalog, head: Timeline, cluster: Kn
     After a restore has completed or failed, a schedule stores the outcome with an extra backup.
     """
     backups = catalog.of_timeline(head.name).manifests
-    if head.cluster_id == cluster.cluster_id or not backups or not backups[-1].precedes_fork:
+    if head.timeline_id == cluster.timeline_id or not backups or not backups[-1].precedes_fork:
         return None
     was_canceled = head.last_time - parse_timestamp(backups[-1].completed_at) > CANCELED_RESTORE_AGE
     return None if was_canceled else backups[-1]
@@ -439,10 +439,10 @@ def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timelin
 
 def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
     """Name the recorded writes that any choice gives up, and how to save them."""
-    cluster_ids = list_names([timeline.cluster_id for timeline in timelines], limit=MAX_CANDIDATES)
+    timeline_ids = list_names([timeline.timeline_id for timeline in timelines], limit=MAX_CANDIDATES)
     last_time = timestamp(max(timeline.last_time for timeline in timelines))
     return (
-        f"Cannot restore the writes of cluster ID {cluster_ids}, which were recorded until {last_time}, because they "
+        f"Cannot restore the writes of cluster ID {timeline_ids}, which were recorded until {last_time}, because they "
         "have no usable backup to start from. If that cluster still has its volumes, take a backup of it."
     )
 
@@ -455,7 +455,7 @@ def _describe_within_limit(candidates: Sequence[Candidate], query: Query) -> str
 
 
 def _describe_surprise(point: Point, head: Timeline) -> str:
-    if point.cluster_id != head.cluster_id:
+    if point.timeline_id != head.timeline_id:
         return "The store has nothing that the cluster wrote since its last restore or recovery."
     if point.base.safety_snapshot and not point.needs_replay:
         return "This is the safety snapshot of an earlier restore. It has the data that the cluster had at that time."
@@ -490,12 +490,12 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
 
 
 def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | None:
-    branch = find_branches(catalog.recording).get(ancestor.timeline.cluster_id)
+    branch = find_branches(catalog.recording).get(ancestor.timeline.timeline_id)
     if branch is None:
         return None
     revision = ancestor.limit(catalog.recording.reach(branch.timeline, branch.origin.revision))
     bases = catalog.bases if revision > branch.origin.revision else ()
-    return _points_on_branches(catalog, bases, revision).get(branch.cluster_id)
+    return _points_on_branches(catalog, bases, revision).get(branch.timeline_id)
 
 
 def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
@@ -506,7 +506,7 @@ def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
 def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now: datetime) -> Failed | None:
     """Return a refusal if the store shows later writes than the point has. The user would lose them unawares."""
     for ancestor in ancestry:
-        has_point = ancestor.timeline.cluster_id == point.cluster_id
+        has_point = ancestor.timeline.timeline_id == point.timeline_id
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
@@ -530,8 +530,8 @@ def _complete_until(ancestry: Sequence[Ancestor], point: Point) -> datetime | No
     """Return the time until which no backup can have writes that the point lacks. An empty point rules out none."""
     if not point.base.keys and not point.needs_replay:
         return None
-    starts = {(item.timeline.cluster_id, item.revision) for item in ancestry}
-    is_start_of_child = (point.cluster_id, point.revision) in starts
+    starts = {(item.timeline.timeline_id, item.revision) for item in ancestry}
+    is_start_of_child = (point.timeline_id, point.revision) in starts
     return ancestry[0].timeline.last_time if is_start_of_child else point.time
 
 
@@ -589,7 +589,7 @@ def _since_acceptance(
 def stored_contents(manifest: BackupManifest) -> Contents:
     return Contents(
         name=manifest.name,
-        cluster_id=manifest.timeline_id,
+        timeline_id=manifest.timeline_id,
         keys=manifest.keys,
         revision=manifest.revision,
         key_ages=manifest.key_ages,

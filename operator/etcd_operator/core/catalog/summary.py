@@ -30,7 +30,7 @@ def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: i
     heads = list(filter(timelines.has_data, timelines.heads()))
     histories = [
         _row(
-            replace(last_candidate(catalog, timelines, head), cluster_id=head.cluster_id),
+            replace(last_candidate(catalog, timelines, head), timeline_id=head.timeline_id),
             head.last_time,
             is_stored=head.is_stored,
         )
@@ -53,9 +53,9 @@ def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: i
 
 def _find_other_cluster(catalog: Catalog, schedule: str, cluster: str) -> str:
     """Return another EtcdCluster with backups of such a schedule, or "". An original need not hear of its drills."""
-    own_ids = {manifest.cluster_id for manifest in catalog.manifests if manifest.cluster_key == cluster}
+    own_ids = {manifest.timeline_id for manifest in catalog.manifests if manifest.cluster_key == cluster}
     for manifest in reversed(catalog.manifests):
-        has_own_data = not own_ids.isdisjoint(lineage(manifest.cluster_id, manifest.history))
+        has_own_data = not own_ids.isdisjoint(lineage(manifest.timeline_id, manifest.history))
         if manifest.schedule == schedule and not has_own_data:
             return manifest.cluster_key
     return ""
@@ -64,4 +64,4 @@ def _find_other_cluster(catalog: Catalog, schedule: str, cluster: str) -> str:
 def _row(candidate: Candidate, last_time: datetime, *, is_stored: bool = True) -> list[Any]:
     times = int(last_time.timestamp()), int(candidate.time.timestamp())
     point = candidate.name, candidate.revision, candidate.keys, candidate.needs_replay
-    return [candidate.cluster_id, *times, *point, is_stored, candidate.may_be_drill]
+    return [candidate.timeline_id, *times, *point, is_stored, candidate.may_be_drill]

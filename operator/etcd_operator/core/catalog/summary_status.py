@@ -48,10 +48,10 @@ def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
 
 
 def _parse_row(row: _Row) -> StoredPoint:
-    cluster_id, last_seconds, seconds, name, revision, keys, *flags = row
+    timeline_id, last_seconds, seconds, name, revision, keys, *flags = row
     needs_replay, is_stored, may_be_drill = flags
     return StoredPoint(
-        cluster_id=cluster_id,
+        cluster_id=timeline_id,
         last_time=datetime.fromtimestamp(last_seconds, UTC),
         time=datetime.fromtimestamp(seconds, UTC),
         backup=name or None,
@@ -65,7 +65,7 @@ def _parse_row(row: _Row) -> StoredPoint:
 
 def candidate_of(point: StoredPoint) -> Candidate:
     return Candidate(
-        cluster_id=point.cluster_id,
+        timeline_id=point.cluster_id,
         time=point.time,
         name=point.backup or "",
         revision=point.revision,
@@ -86,15 +86,15 @@ def other_histories(summary: CatalogSummary, cluster: KnownCluster) -> tuple[Sto
         return timelines.has_ended(timeline)
 
     heads = summary.histories or ()
-    return tuple(head for head in heads if head.cluster_id != cluster.cluster_id and not has_ended(head))
+    return tuple(head for head in heads if head.cluster_id != cluster.timeline_id and not has_ended(head))
 
 
 def held_backups(summary: CatalogSummary, cluster: KnownCluster) -> tuple[StoredPoint, ...]:
     """Return the reported backups that are still held, if the summary is about the cluster's present data."""
-    if [head.cluster_id for head in summary.histories or ()] != [cluster.cluster_id]:
+    if [head.cluster_id for head in summary.histories or ()] != [cluster.timeline_id]:
         return ()
     history = _as_news(cluster, summary).history
-    times = [choice.time for choice in acceptances(history) if choice.cluster_id == cluster.cluster_id]
+    times = [choice.time for choice in acceptances(history) if choice.timeline_id == cluster.timeline_id]
     return tuple(backup for backup in summary.held_backups or () if all(backup.time >= time for time in times))
 
 
@@ -103,9 +103,9 @@ def _as_news(cluster: KnownCluster, summary: CatalogSummary) -> KnownCluster:
 
     Only the store shows whether such a choice was merely applied again, and therefore covers less.
     """
-    if not any(head.cluster_id == cluster.cluster_id and head.backup for head in summary.histories or ()):
+    if not any(head.cluster_id == cluster.timeline_id and head.backup for head in summary.histories or ()):
         return cluster
     restored_at = {fork.child: fork.time for fork in forks(cluster.history)}
-    choices = (choice for choice in acceptances(cluster.history) if choice.cluster_id in restored_at)
-    applied = {choice.entry for choice in choices if choice.time <= restored_at[choice.cluster_id]}
+    choices = (choice for choice in acceptances(cluster.history) if choice.timeline_id in restored_at)
+    applied = {choice.entry for choice in choices if choice.time <= restored_at[choice.timeline_id]}
     return replace(cluster, history=tuple(entry for entry in cluster.history if entry not in applied))

@@ -38,9 +38,9 @@ from etcd_operator.core.backup.restore_history import (
 from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
 from etcd_operator.core.continuous.segments import (
     Recording,
-    cluster_id_of,
     from_milliseconds,
     namespace_of,
+    timeline_id_in,
     timeline_of,
 )
 from etcd_operator.core.kube.timestamps import parse_timestamp
@@ -56,12 +56,12 @@ class KnownCluster:
 
     Attributes:
         key: "NAMESPACE/NAME", or "" if there is no such cluster.
-        cluster_id: The etcd cluster ID that it has now, or "".
+        timeline_id: The ID of its present timeline, or "".
         history: Entries of its restore history. The store lacks those that followed the last backup.
     """
 
     key: str = ""
-    cluster_id: str = ""
+    timeline_id: str = ""
     history: tuple[str, ...] = ()
 
 
@@ -85,8 +85,8 @@ class Timeline:
     has_safety_snapshot: bool = False
 
     @property
-    def cluster_id(self) -> str:
-        return cluster_id_of(self.name)
+    def timeline_id(self) -> str:
+        return timeline_id_in(self.name)
 
     def may_belong_to(self, cluster: str) -> bool:
         """Whether the timeline can be one of the EtcdCluster "NAMESPACE/NAME"."""
@@ -179,33 +179,33 @@ class Timelines:
 
     def accepted_at(self, timeline: Timeline) -> datetime | None:
         """Return the last time at which the user accepted the data of the timeline or of an ancestor."""
-        cluster_ids = {ancestor.timeline.cluster_id for ancestor in self.ancestry(timeline)}
+        timeline_ids = {ancestor.timeline.timeline_id for ancestor in self.ancestry(timeline)}
         choices = (choice for history in self.histories.values() for choice in _choices(history))
-        return max((choice.time for choice in choices if choice.cluster_id in cluster_ids), default=None)
+        return max((choice.time for choice in choices if choice.timeline_id in timeline_ids), default=None)
 
     def drills_behind(self, timeline: Timeline) -> list[Fork]:
         """Return the forks between sites that the timeline's data has passed through, and that may be drills."""
         ancestors = (ancestor.timeline for ancestor in self.ancestry(timeline))
-        unaccepted = takewhile(lambda item: item.cluster_id not in self._accepted_while_running, ancestors)
+        unaccepted = takewhile(lambda item: item.timeline_id not in self._accepted_while_running, ancestors)
         own_forks = filter(None, map(self._fork_of, unaccepted))
         return [fork for fork in own_forks if self._may_be_drill_beside(fork, fork.parent)]
 
     def has_ended(self, timeline: Timeline) -> bool:
-        if (timeline.cluster_id, timeline.cluster) == (self.known.cluster_id, self.known.key):
+        if (timeline.timeline_id, timeline.cluster) == (self.known.timeline_id, self.known.key):
             return False
         return any(self._is_ended_by(cluster, timeline) for cluster in self.histories)
 
     def _is_ended_by(self, cluster: str, timeline: Timeline) -> bool:
         """Whether something that the EtcdCluster `cluster` did has ended the timeline."""
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
-        is_replaced = is_own and timeline.cluster_id in former_timeline_ids(history)
+        is_replaced = is_own and timeline.timeline_id in former_timeline_ids(history)
         if is_replaced and not self._ended_in_copy(cluster, timeline):
             return True
-        successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.cluster_id)]
+        successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.timeline_id)]
         times = []
         # A child with another name succeeds its parent only in its own eyes. To others, it may be a mere copy.
         if is_own or cluster == self.known.key:
-            times += [fork.time for fork in successions if fork.parent == timeline.cluster_id]
+            times += [fork.time for fork in successions if fork.parent == timeline.timeline_id]
         if is_own:
             times += [choice.time for choice in _choices(history) if self._choice_can_end(cluster, choice, timeline)]
         if is_own and not timeline.is_stored:
@@ -215,24 +215,24 @@ class Timelines:
     def _ended_in_copy(self, cluster: str, timeline: Timeline) -> bool:
         """Whether all forks since the timeline's start were in other sites, where only a copy can have replaced it."""
         start = self._fork_of(timeline)
-        others = (fork for fork in _forks(self.histories[cluster]) if fork.child != timeline.cluster_id)
+        others = (fork for fork in _forks(self.histories[cluster]) if fork.child != timeline.timeline_id)
         later = [fork for fork in others if start is None or fork.time >= start.time]
         return bool(later) and all(
-            fork.child in self._sites and self._may_be_drill_beside(fork, timeline.cluster_id) for fork in later
+            fork.child in self._sites and self._may_be_drill_beside(fork, timeline.timeline_id) for fork in later
         )
 
     def _choice_can_end(self, cluster: str, choice: Acceptance, timeline: Timeline) -> bool:
-        if choice.cluster_id == timeline.cluster_id:
+        if choice.timeline_id == timeline.timeline_id:
             return False
-        fork = self._forks_by_child[cluster].get(choice.cluster_id)
+        fork = self._forks_by_child[cluster].get(choice.timeline_id)
         # A drill can rehearse the restore of a chosen point, even in the site that production has left.
-        return not (fork and came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.cluster_id))
+        return not (fork and came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.timeline_id))
 
-    def _may_be_drill_beside(self, fork: Fork, cluster_id: str) -> bool:
-        """Whether the fork happened in another site than that etcd cluster's, which may therefore still be running."""
-        last_sites = self.last_sites.get(cluster_id) or self._sites.get(cluster_id, set())
+    def _may_be_drill_beside(self, fork: Fork, timeline_id: str) -> bool:
+        """Whether the fork happened in another site than that timeline's, which may therefore still be running."""
+        last_sites = self.last_sites.get(timeline_id) or self._sites.get(timeline_id, set())
         is_same_site = not last_sites or bool(last_sites & self._sites.get(fork.child, set()))
-        return not (is_same_site or fork.child in self._known_ids or self._has_outlasted(fork, self.find(cluster_id)))
+        return not (is_same_site or fork.child in self._known_ids or self._has_outlasted(fork, self.find(timeline_id)))
 
     def _has_outlasted(self, fork: Fork, timeline: Timeline | None) -> bool:
         since = max(fork.time, timeline.last_time) if timeline else fork.time
@@ -240,9 +240,11 @@ class Timelines:
 
     @cached_property
     def _last_stored_with_descendants(self) -> dict[str, datetime]:
-        # The timelines are sorted by time, so the last value for each cluster ID is the latest.
+        # The timelines are sorted by time, so the last value for each ID is the latest.
         stored = (timeline for timeline in self.all if timeline.is_stored)
-        return {item.timeline.cluster_id: timeline.last_time for timeline in stored for item in self.ancestry(timeline)}
+        return {
+            item.timeline.timeline_id: timeline.last_time for timeline in stored for item in self.ancestry(timeline)
+        }
 
     @cached_property
     def _sites(self) -> dict[str, set[str]]:
@@ -252,17 +254,17 @@ class Timelines:
     def _known_ids(self) -> frozenset[str]:
         """The IDs of the known cluster's own forks, and of those that it descends from under the same name."""
         history = self.known.history
-        related = lineage(self.known.cluster_id, history).union(fork.child for fork in forks(history))
+        related = lineage(self.known.timeline_id, history).union(fork.child for fork in forks(history))
         return related.intersection(self._forks_by_child.get(self.known.key, {}))
 
     @cached_property
     def _accepted_while_running(self) -> frozenset[str]:
-        """The cluster IDs with an accepted backup, as opposed to a choice that came with their restore."""
+        """The timeline IDs with an accepted backup, as opposed to a choice that came with their restore."""
         return frozenset(
-            choice.cluster_id
+            choice.timeline_id
             for cluster, history in self.histories.items()
             for choice in acceptances(history)
-            if not came_with(choice, self._forks_by_child[cluster].get(choice.cluster_id))
+            if not came_with(choice, self._forks_by_child[cluster].get(choice.timeline_id))
         )
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
@@ -272,18 +274,18 @@ class Timelines:
         return bool(parents) and self.has_ended(parents[0]) and self._is_ended_by(timeline.cluster, parents[0])
 
     def _fork_of(self, timeline: Timeline) -> Fork | None:
-        return self._forks_by_child.get(timeline.cluster, {}).get(timeline.cluster_id)
+        return self._forks_by_child.get(timeline.cluster, {}).get(timeline.timeline_id)
 
     @cached_property
     def _forks_by_child(self) -> dict[str, dict[str, Fork]]:
         return {cluster: {fork.child: fork for fork in _forks(history)} for cluster, history in self.histories.items()}
 
-    def find(self, cluster_id: str) -> Timeline | None:
-        return self._by_cluster_id.get(cluster_id)
+    def find(self, timeline_id: str) -> Timeline | None:
+        return self._by_timeline_id.get(timeline_id)
 
     @cached_property
-    def _by_cluster_id(self) -> dict[str, Timeline]:
-        return {timeline.cluster_id: timeline for timeline in reversed(self.all)}
+    def _by_timeline_id(self) -> dict[str, Timeline]:
+        return {timeline.timeline_id: timeline for timeline in reversed(self.all)}
 
 
 @lru_cache(maxsize=16)  # Each timeline asks several times.
@@ -298,7 +300,7 @@ def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
     first_times: dict[tuple[str, int | None], datetime] = {}
     choices = []
     for choice in sorted(acceptances(history), key=lambda choice: choice.time):
-        fork = fork_of.get(choice.cluster_id)
+        fork = fork_of.get(choice.timeline_id)
         if fork and came_with(choice, fork):
             choices.append(replace(choice, time=first_times.setdefault((fork.parent, fork.revision), choice.time)))
         else:
@@ -308,7 +310,7 @@ def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
 
 def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
     newest = {manifest.timeline_id: manifest for manifest in catalog.manifests}
-    return {cluster_id: sites(manifest.history).get(cluster_id, set()) for cluster_id, manifest in newest.items()}
+    return {timeline_id: sites(manifest.history).get(timeline_id, set()) for timeline_id, manifest in newest.items()}
 
 
 def came_with(choice: Acceptance, fork: Fork | None) -> bool:

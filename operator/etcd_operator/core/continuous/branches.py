@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.restore_history import SOURCE_SUFFIX, Origin, forks, origins
-from etcd_operator.core.continuous.segments import Recording, cluster_id_of, timeline_of
+from etcd_operator.core.continuous.segments import Recording, timeline_id_in, timeline_of
 from etcd_operator.core.continuous.windows import Base
 
 #: Part of each request for consent to a fork. Whether the store will have its origin is known only afterward.
@@ -28,19 +28,19 @@ class Branch:
 
     namespace: str
     cluster: str
-    cluster_id: str
+    timeline_id: str
     parent: str
     origin: Origin
 
     @property
     def timeline(self) -> str:
-        return timeline_of(self.namespace, self.cluster_id)
+        return timeline_of(self.namespace, self.timeline_id)
 
     def adopt(self, manifest: BackupManifest) -> BackupManifest:
         """Describe an ancestor's backup as data of this timeline. A cluster that is restored from it continues this."""
         history = (*manifest.history, self.parent + SOURCE_SUFFIX, manifest.cluster_id + SOURCE_SUFFIX)
         return replace(
-            manifest, namespace=self.namespace, cluster=self.cluster, cluster_id=self.cluster_id, history=history
+            manifest, namespace=self.namespace, cluster=self.cluster, cluster_id=self.timeline_id, history=history
         )
 
     def reaches(self, revision: int, recording: Recording) -> bool:
@@ -48,13 +48,13 @@ class Branch:
 
 
 def find_branches(recording: Recording) -> dict[str, Branch]:
-    """Return the branches by their cluster IDs."""
+    """Return the branches by their timeline IDs."""
     origin_of = origins(marker.entry for marker in recording.history)
     return {
         fork.child: Branch(
             namespace=marker.namespace,
             cluster=marker.cluster,
-            cluster_id=fork.child,
+            timeline_id=fork.child,
             parent=fork.parent,
             origin=origin_of[fork.child],
         )
@@ -79,7 +79,7 @@ def find_route(base: Base, revision: int, recording: Recording) -> list[Branch]:
 
 def _trace_back(end: Branch, base: Base, branches: Mapping[str, Branch], recording: Recording) -> list[Branch]:
     route = [end]
-    while route[0].parent != cluster_id_of(base.timeline):  # The revisions decrease, so even forged markers end this.
+    while route[0].parent != timeline_id_in(base.timeline):  # The revisions decrease, so even forged markers end this.
         parent = branches.get(route[0].parent)
         if parent is None or not parent.reaches(route[0].origin.parent_revision, recording):
             return []

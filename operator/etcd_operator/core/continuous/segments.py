@@ -32,12 +32,12 @@ def schedule_of_folder(folder: str) -> str:
     return folder.removesuffix(_FOLDER_SUFFIX) if folder.endswith(_FOLDER_SUFFIX) else ""
 
 
-def timeline_of(namespace: str, cluster_id: str) -> str:
+def timeline_of(namespace: str, timeline_id: str) -> str:
     """Name a timeline. A copy of the volumes in another namespace has the same cluster ID, but another history."""
-    return f"{namespace}.{cluster_id}"
+    return f"{namespace}.{timeline_id}"
 
 
-def cluster_id_of(timeline: str) -> str:
+def timeline_id_in(timeline: str) -> str:
     return timeline.rpartition(".")[2]
 
 

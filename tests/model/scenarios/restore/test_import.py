@@ -58,12 +58,12 @@ def test_imported_data_does_not_count_as_a_descendant_of_the_replaced_data(world
     world.apply(spec())
     world.settle()
     assert world.cluster is not None
-    before = Contents(name="before", cluster_id=world.cluster["status"]["clusterID"])
+    before = Contents(name="before", timeline_id=world.cluster["status"]["clusterID"])
     store_snapshot(world)
     request_import(world)
     run_until_restore_state(world, "Completed")
     status = world.cluster["status"]
-    after = Contents(name="after", cluster_id=status["clusterID"], history=frozenset(status["restoreHistory"]))
+    after = Contents(name="after", timeline_id=status["clusterID"], history=frozenset(status["restoreHistory"]))
     assert not after.continues(before)
 
 

@@ -49,7 +49,9 @@ class SelectionCheck:
         """Whether the source has no point, and the operator can still use the result of this pod."""
         query = self._selected.query
         has_started = self._live_id == "" or self._live_id in self._world.timelines.by_id
-        return not query.name and query.target == Target() and query.cluster.cluster_id == self._live_id and has_started
+        return (
+            not query.name and query.target == Target() and query.cluster.timeline_id == self._live_id and has_started
+        )
 
     # --- Invariant 1
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from etcd_operator.core.continuous.segments import Span, cluster_id_of, from_milliseconds
+from etcd_operator.core.continuous.segments import Span, from_milliseconds, timeline_id_in
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from model.simulator.applied import live_puts
 from model.simulator.product.backup_store import ObjectStore, StoredBackup
@@ -140,7 +140,7 @@ class Holdings:
 
     def _all_spans(self, timeline: Timeline) -> list[Span]:
         stored_ids = self._stored_ids(timeline)
-        return [span for span in self._spans if cluster_id_of(span.timeline) in stored_ids]
+        return [span for span in self._spans if timeline_id_in(span.timeline) in stored_ids]
 
     def _writes(self, timeline: Timeline) -> list[Span]:
         return [span for span in self._all_spans(timeline) if span.first_revision <= span.last_revision]

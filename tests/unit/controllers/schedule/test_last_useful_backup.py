@@ -86,8 +86,8 @@ class Scheduled(World):
             contents = contents_of(EtcdBackup.model_validate(raw))
             minute = (datetime.fromisoformat(raw["metadata"]["creationTimestamp"]) - START) // timedelta(minutes=1)
             fields: dict[str, Any] = {"name": contents.name, "keys": contents.keys, "key_ages": contents.key_ages}
-            stored.append(stored_backup(contents.cluster_id, minute, contents.revision or 0, **fields))
-        cluster = KnownCluster(key="ns/a", cluster_id=self.cluster_id, history=self.history)
+            stored.append(stored_backup(contents.timeline_id, minute, contents.revision or 0, **fields))
+        cluster = KnownCluster(key="ns/a", timeline_id=self.cluster_id, history=self.history)
         return select(catalog(*stored), Query(cluster=cluster, schedule="a"), self.at)
 
     def refusal(self) -> str:

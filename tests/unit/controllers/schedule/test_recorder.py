@@ -174,7 +174,7 @@ def recorded(count: int, **spec: Any) -> Observation:
         {"has_released_segments": True},
         {"etcd_version": "3.7.0"},
         {"terminating": True},
-        {"cluster_id": "e0", "revision": 150},
+        {"timeline_id": "e0", "revision": 150},
     ],
 )
 def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
@@ -214,7 +214,7 @@ def test_window_before_a_gap_is_closed() -> None:
     assert [window.end for window in restore_windows(observed)] == [end]
 
 
-@pytest.mark.parametrize("changes", [{"cluster_id": "e0"}, {"completed_at": NOW}])
+@pytest.mark.parametrize("changes", [{"timeline_id": "e0"}, {"completed_at": NOW}])
 def test_window_of_a_stopped_recorder_ends_with_its_base(changes: dict[str, Any]) -> None:
     window = {"clusterID": "e1", "start": NOW - timedelta(hours=1), "end": NOW}
     observed = replace(patched(recorded(1), status={"restoreWindows": [window]}), recorder=RecorderState())
@@ -232,7 +232,7 @@ def test_revisions_that_failed_their_test_leave_the_window(report: dict[str, Any
     assert window.start == observed.backups[first_base].created_at + timedelta(seconds=1)
 
 
-@pytest.mark.parametrize("changes", [{"cluster_id": "e2"}, {"revision": 100}, {"revision": 151}])
+@pytest.mark.parametrize("changes", [{"timeline_id": "e2"}, {"revision": 100}, {"revision": 151}])
 def test_replay_is_tested_only_between_connected_bases(changes: dict[str, Any]) -> None:
     assert find_due_test(recorded(2, verify="Restore"))
     assert not find_due_test(with_backup(recorded(2, verify="Restore"), 1, **changes))
@@ -275,7 +275,7 @@ def test_segments_are_pruned_only_up_to_the_oldest_remaining_base() -> None:
     observed = recorded(3)
     assert pruned_before(observed, 0) == ["110"]
     assert pruned_before(observed, 1) == ["100"]
-    assert pruned_before(with_backup(observed, 0, cluster_id="e0"), 0) == [None]
+    assert pruned_before(with_backup(observed, 0, timeline_id="e0"), 0) == [None]
     more_keys = KeyAges.of([1, 1], sampled=False)  # The largest backup is a reference.
     referenced = with_backup(observed, 1, contents=replace(observed.backups[1].contents, key_ages=more_keys))
     assert pruned_before(referenced, 0) == ["110"]

@@ -69,8 +69,8 @@ def test_running_backup_never_expires() -> None:
 
 def test_last_backup_before_a_restore_is_retained() -> None:
     former, restored = (
-        backup_series(4, last=NOW - timedelta(days=9), cluster_id="former"),
-        backup_series(6, cluster_id="restored"),
+        backup_series(4, last=NOW - timedelta(days=9), timeline_id="former"),
+        backup_series(6, timeline_id="restored"),
     )
     gone = expired((*former, *restored), LAST_3)
     assert former[-1] not in gone
@@ -117,14 +117,14 @@ retentions = st.one_of(
 @given(histories, retentions)
 def test_each_cluster_always_retains_a_good_backup(history: list[tuple[int, str, str]], retention: Retention) -> None:
     backups = tuple(
-        make_backup(NOW + timedelta(minutes=minutes), state=state, cluster_id=etcd)
+        make_backup(NOW + timedelta(minutes=minutes), state=state, timeline_id=etcd)
         for minutes, state, etcd in sorted(history)
     )
     good = [item for item in backups if item.good]
     gone = expired(backups, retention)
     kept = [item for item in good if item not in gone]
     assert kept[-1:] == good[-1:]
-    assert {item.cluster_id for item in kept} == {item.cluster_id for item in good}
+    assert {item.timeline_id for item in kept} == {item.timeline_id for item in good}
     assert len(kept) >= min(len(good), retention.keep_last or 1)
     assert not any(item.running for item in gone)
     # Retention is idempotent.
@@ -155,7 +155,7 @@ def test_doubtful_or_extra_backup_does_not_count_toward_keep_last(changes: dict[
 
 @pytest.mark.parametrize("changes", [{"confirmed": False}, {"terminating": True}, {"good": False}])
 def test_doubtful_backup_does_not_replace_the_last_one_of_an_earlier_cluster(changes: dict[str, Any]) -> None:
-    first, second = backup_series(2, last=NOW - timedelta(days=1), cluster_id="e0")
+    first, second = backup_series(2, last=NOW - timedelta(days=1), timeline_id="e0")
     assert first in expired((first, second, *backup_series(3)), LAST_3)
     assert first not in expired((first, replace(second, **changes), *backup_series(3)), LAST_3)
 

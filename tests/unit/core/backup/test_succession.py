@@ -12,7 +12,7 @@ from etcd_operator.core.backup.succession import Contents, Succession, compare_b
 def contents(revision: int, keys: int = 100, **changes: Any) -> Contents:
     ages = KeyAges.of([1] * keys, sampled=False)
     return replace(
-        Contents(name=f"b{revision}", cluster_id="e1", keys=keys, revision=revision, key_ages=ages), **changes
+        Contents(name=f"b{revision}", timeline_id="e1", keys=keys, revision=revision, key_ages=ages), **changes
     )
 
 
@@ -42,14 +42,14 @@ def test_largest_backup_is_kept_during_a_gradual_decline() -> None:
     assert compare_backups([contents(1), contents(2, keys=80)]).references == {"b1"}
 
 
-@pytest.mark.parametrize("changes", [{"cluster_id": "e2"}, {"keys": 10}])
+@pytest.mark.parametrize("changes", [{"timeline_id": "e2"}, {"keys": 10}])
 def test_unrelated_or_collapsed_backup_does_not_expire_others(changes: dict[str, Any]) -> None:
     assert not compare_backups([contents(1), contents(2), contents(3)]).deficient
     assert compare_backups([contents(1), contents(2, **changes), contents(3)]).deficient == {"b2"}
 
 
 def test_collapse_is_remembered_after_the_key_count_has_recovered() -> None:
-    assert not compare_backups([contents(1), contents(2, keys=0, cluster_id="e2"), contents(3)]).held
+    assert not compare_backups([contents(1), contents(2, keys=0, timeline_id="e2"), contents(3)]).held
     assert compare_backups([contents(1), contents(2, keys=0), contents(3)]).held == (contents(1),)
 
 
@@ -89,4 +89,4 @@ def test_backup_without_a_count_of_its_leases_is_compared_by_all_its_keys(keys: 
 
 
 def test_unrelated_backup_with_only_events_is_not_held() -> None:
-    assert not compare_backups([replace(with_events(1, 0, 500), cluster_id="e0"), contents(2)]).held
+    assert not compare_backups([replace(with_events(1, 0, 500), timeline_id="e0"), contents(2)]).held

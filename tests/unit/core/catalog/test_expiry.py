@@ -14,7 +14,7 @@ from support.catalogs import accepted, at, backup, catalog, forked, name_at, seg
 
 REBUILT = forked("a1", 160, "b1", 70)
 TASK = ExpiryTask(
-    schedule="s", cluster="ns/a", cluster_id="b1", limits=Limits(keep_last=1), cron="*/30 * * * *", time_zone="UTC"
+    schedule="s", cluster="ns/a", timeline_id="b1", limits=Limits(keep_last=1), cron="*/30 * * * *", time_zone="UTC"
 )
 
 
@@ -64,7 +64,7 @@ def test_unconfirmed_backup_expires_no_other() -> None:
 
 
 def test_nothing_expires_if_the_latest_point_is_not_that_of_the_cluster() -> None:
-    assert expired(*EARLIER, LATEST, cluster_id="c1") == []
+    assert expired(*EARLIER, LATEST, timeline_id="c1") == []
 
 
 @pytest.mark.parametrize(

@@ -37,7 +37,7 @@ DRILL = (backup("d1", 61, 9000, history=forked("a1", 100, "d1", 30)), segments("
 
 
 def query(cluster_id: str = "", history: tuple[str, ...] = (), key: str = "ns/a", **fields: Any) -> Query:
-    return Query(cluster=KnownCluster(key=key, cluster_id=cluster_id, history=history), **fields)
+    return Query(cluster=KnownCluster(key=key, timeline_id=cluster_id, history=history), **fields)
 
 
 def point(stored: Catalog, asked: Query | None = None) -> tuple[str, int | None]:
@@ -241,9 +241,9 @@ def test_unrelated_data_is_a_candidate(recreated: Any) -> None:
     "cluster",
     [
         KnownCluster(key="ns/a"),
-        KnownCluster(key="ns/a", cluster_id="e1"),
-        KnownCluster(key="ns/a", cluster_id="c1", history=forked("a1", 300, "c1", 99, replaced="a1")),
-        KnownCluster(key="ns/a", cluster_id="c1", history=forked("a1", None, "c1", 99, replaced="a1")),
+        KnownCluster(key="ns/a", timeline_id="e1"),
+        KnownCluster(key="ns/a", timeline_id="c1", history=forked("a1", 300, "c1", 99, replaced="a1")),
+        KnownCluster(key="ns/a", timeline_id="c1", history=forked("a1", None, "c1", 99, replaced="a1")),
     ],
     ids=["lost", "created again", "restored", "recovered"],
 )
@@ -300,7 +300,7 @@ def test_writes_before_the_first_base_are_replayed_on_a_base_of_the_parent(
     stored = catalog(*PRODUCTION, *origin, RESTORED_WRITES)
     result = select(stored, query(cluster_id, schedule=schedule), NOW)
     assert isinstance(result, Point)
-    assert (result.base.name, result.cluster_id, result.revision) == (name_at(base), "c1", 9005)
+    assert (result.base.name, result.timeline_id, result.revision) == (name_at(base), "c1", 9005)
     assert (result.time, result.note) == (at(101), "")
     for name in ("", name_at(base)):
         assert point(stored, query(name=name, target=Target(revision=9003))) == (name_at(base), 9003)
@@ -732,7 +732,7 @@ def test_forged_cycle_of_forks_ends() -> None:
 
 def test_other_histories_are_the_heads_with_data() -> None:
     def others(stored: Catalog, cluster_id: str) -> list[str]:
-        return [head.cluster_id for head in find_other_histories(stored, query(cluster_id).cluster)]
+        return [head.timeline_id for head in find_other_histories(stored, query(cluster_id).cluster)]
 
     assert others(catalog(*PRODUCTION), "a1") == []
     assert others(catalog(*PRODUCTION), "e1") == ["a1"]

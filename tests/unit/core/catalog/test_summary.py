@@ -47,13 +47,13 @@ FORKED = catalog(
 def test_old_summary_gives_the_same_histories_as_the_catalog(
     cluster_id: str, history: tuple[str, ...], expected: list[str]
 ) -> None:
-    known = replace(NAME_ONLY, cluster_id=cluster_id, history=history)
+    known = replace(NAME_ONLY, timeline_id=cluster_id, history=history)
     summary = parse_summary(json.loads(json.dumps(summarize(FORKED, "s", NAME_ONLY.key))), START)
     assert summary is not None
     others = other_histories(summary, known)
     query = Query(cluster=known, schedule="s", command="restore")
     heads = find_other_histories(query.part_of(FORKED), known)
-    assert [head.cluster_id for head in others] == [head.cluster_id for head in heads] == expected
+    assert [head.cluster_id for head in others] == [head.timeline_id for head in heads] == expected
     assert describe_candidates(map(candidate_of, others), query) == describe_histories(FORKED, query, heads)
 
 
@@ -71,7 +71,7 @@ def test_rebuild_ends_a_reported_fork_that_has_stored_nothing() -> None:
     stored = catalog(backup("e1", 0, 100), *markers(forked("e1", 100, "b1", 10)))
     summary = parse_summary(summarize(stored, "s", NAME_ONLY.key), START)
     assert summary is not None
-    rebuilt = replace(NAME_ONLY, cluster_id="b2", history=forked("e1", 100, "b2", 20))
+    rebuilt = replace(NAME_ONLY, timeline_id="b2", history=forked("e1", 100, "b2", 20))
     assert other_histories(summary, rebuilt) == ()
     assert [head.cluster_id for head in other_histories(summary, replace(rebuilt, history=()))] == ["b1"]
 
@@ -80,7 +80,7 @@ def test_choice_that_is_applied_again_does_not_hide_what_was_written_since_its_f
     first = forked("e1", 100, "e2", 10) + accepted("e2", 10)
     again = forked("e1", 100, "e3", 50) + accepted("e3", 50)
     stored = catalog(backup("e1", 0, 100), backup("e2", 20, 9000, history=first), backup("e3", 60, 9900, history=again))
-    known = replace(NAME_ONLY, cluster_id="e3", history=again)
+    known = replace(NAME_ONLY, timeline_id="e3", history=again)
     summary = parse_summary(summarize(stored, "s", known.key), START)
     assert summary is not None
     assert [head.cluster_id for head in other_histories(summary, known)] == ["e2"]
@@ -90,18 +90,18 @@ def test_choice_that_is_applied_again_does_not_hide_what_was_written_since_its_f
 def test_restored_backup_is_held_after_a_loss_until_a_later_one_is_accepted() -> None:
     history = forked("e1", 100, "e2", 10, replaced="e1") + accepted("e2", 10)
     stored = catalog(backup("e1", 0, 100), backup("e2", 20, 9000, keys=0, history=history))
-    known = replace(NAME_ONLY, cluster_id="e2", history=history)
+    known = replace(NAME_ONLY, timeline_id="e2", history=history)
     summary = parse_summary(summarize(stored, "s", known.key), START)
     assert summary is not None
     assert [point.backup for point in held_backups(summary, known)] == [name_at(0)]
     assert held_backups(summary, replace(known, history=history + accepted("e2", 20))) == ()
-    assert held_backups(summary, replace(known, cluster_id="e3")) == ()
+    assert held_backups(summary, replace(known, timeline_id="e3")) == ()
 
 
 def test_child_with_only_a_safety_snapshot_stands_for_its_parent() -> None:
     history = forked("e1", None, "e2", 10, replaced="e1")
     stored = catalog(backup("e1", 0, 100), backup("e2", 20, 9000, history=history, safety_snapshot=True))
-    assert [head.cluster_id for head in find_other_histories(stored, replace(NAME_ONLY, cluster_id="e3"))] == ["e2"]
+    assert [head.timeline_id for head in find_other_histories(stored, replace(NAME_ONLY, timeline_id="e3"))] == ["e2"]
 
 
 @pytest.mark.parametrize(("history", "names"), [((), [name_at(0)]), (accepted("e1", 10), [])])

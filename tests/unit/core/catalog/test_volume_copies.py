@@ -36,7 +36,7 @@ COPY = backup_in(WEST, 90, 150, history=COPIED)
 
 
 def known(cluster_id: str = "", history: tuple[str, ...] = ()) -> KnownCluster:
-    return KnownCluster(key="ns/a", cluster_id=cluster_id, history=history)
+    return KnownCluster(key="ns/a", timeline_id=cluster_id, history=history)
 
 
 def choose(stored: Catalog, cluster: KnownCluster | None = None, **fields: Any) -> Point | Failed:

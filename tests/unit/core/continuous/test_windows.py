@@ -9,7 +9,7 @@ import pytest
 
 from etcd_operator.core.catalog.listing import StoredBackup
 from etcd_operator.core.catalog.selection import Query, select
-from etcd_operator.core.continuous.segments import Recording, Segment, Span, cluster_id_of, to_milliseconds
+from etcd_operator.core.continuous.segments import Recording, Segment, Span, timeline_id_in, to_milliseconds
 from etcd_operator.core.continuous.windows import Base, Target, find_windows
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.timestamps import timestamp
@@ -57,7 +57,7 @@ def stored_backup(item: Base) -> StoredBackup:
         "started_at": time,
         "completed_at": time,
     }
-    return backup(cluster_id_of(item.timeline), 0, item.revision, **fields)
+    return backup(timeline_id_in(item.timeline), 0, item.revision, **fields)
 
 
 def choice(target: Target, bases: list[Base], stored: Recording) -> str:

@@ -72,7 +72,7 @@ def parse_backup_record(raw: Manifest) -> BackupRecord:
         confirmed=status.warning not in ("WithoutQuorum", "RestoreNotTested"),
         untested=status.warning == "RestoreNotTested",
         terminating=metadata.deletion_timestamp is not None,
-        cluster_id=etcd_backup.timeline_id,
+        timeline_id=etcd_backup.timeline_id,
         revision=status.revision or 0,
         snapshot_bytes=status.snapshot_bytes or 0,
         stored_bytes=status.stored_bytes or 0,

@@ -21,7 +21,7 @@ from etcd_operator.core.catalog.selection import (
     schedule_restore_command,
 )
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
-from etcd_operator.core.continuous.segments import cluster_id_of
+from etcd_operator.core.continuous.segments import timeline_id_in
 from etcd_operator.core.problem import list_names, sentences
 
 #: The time of a condition is rounded down, and a report takes time to arrive.
@@ -53,11 +53,11 @@ def find_pause(observed: Observation) -> Pause:
     held = observed.succession.held
     pause = Pause(held=held if held and not _is_given_up(observed, observed.good_backups[-1]) else ())
     catalog, known = _latest_catalog(observed), observed.known_cluster
-    if catalog is None or not known.cluster_id:  # A new cluster may be about to restore one of the histories.
+    if catalog is None or not known.timeline_id:  # A new cluster may be about to restore one of the histories.
         return pause
     # The recorder can follow a restore before the cluster's status does.
     report = observed.recorder.report
-    served_id = cluster_id_of(report.idle.timeline) if report and report.idle else ""
+    served_id = timeline_id_in(report.idle.timeline) if report and report.idle else ""
     others = tuple(head for head in other_histories(catalog, known) if head.cluster_id != served_id)
     stored = held_backups(catalog, known)
     pause = replace(pause, histories=others, omitted=catalog.omitted_histories or 0, stored=stored)
@@ -89,9 +89,9 @@ def _is_given_up(observed: Observation, last: BackupRecord) -> bool:
     known, accepted_at = observed.known_cluster, observed.accepted_at
     if accepted_at and last.taken_at < accepted_at:
         return True
-    restores = (fork for fork in forks(known.history) if fork.child == known.cluster_id != last.cluster_id)
+    restores = (fork for fork in forks(known.history) if fork.child == known.timeline_id != last.timeline_id)
     return any(
-        fork.revision is not None and (fork.parent != last.cluster_id or fork.revision < last.revision)
+        fork.revision is not None and (fork.parent != last.timeline_id or fork.revision < last.revision)
         for fork in restores
     )
 

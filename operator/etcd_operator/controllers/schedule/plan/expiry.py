@@ -40,7 +40,7 @@ def expiry_run(observed: Observation, other_names: Collection[str]) -> StoreRun:
     task = ExpiryTask(
         schedule=schedule.metadata.name,
         cluster=observed.known_cluster.key,
-        cluster_id=observed.known_cluster.cluster_id,
+        timeline_id=observed.known_cluster.timeline_id,
         limits=limits,
         cron=schedule.spec.schedule,
         time_zone=schedule.spec.time_zone,

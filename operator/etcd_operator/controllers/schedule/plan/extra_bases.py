@@ -20,14 +20,14 @@ def surplus_bases(observed: Observation, limits: Limits, expired: Collection[Bac
     succession = observed.succession
     kept = [backup for backup in observed.base_backups if backup not in expired and backup.confirmed]
     bases = [backup for backup in kept if backup.name not in succession.deficient | succession.references]
-    last_revisions = {backup.cluster_id: backup.revision for backup in sorted(bases, key=lambda item: item.revision)}
-    last_names = {backup.cluster_id: backup.name for backup in bases}
+    last_revisions = {backup.timeline_id: backup.revision for backup in sorted(bases, key=lambda item: item.revision)}
+    last_names = {backup.timeline_id: backup.name for backup in bases}
     extra = [
         backup
         for backup in bases
         if backup.is_extra
-        and backup.name != last_names[backup.cluster_id]
-        and backup.revision < last_revisions[backup.cluster_id]
+        and backup.name != last_names[backup.timeline_id]
+        and backup.revision < last_revisions[backup.timeline_id]
     ]
     reachable = [backup for backup in _reachable_bases(observed, bases) if backup in extra]
     limit = max(limits.keep_last or 0, MAX_RESTORE_WINDOWS if limits.max_age_seconds else MIN_BASES_AFTER_GAPS)
@@ -41,7 +41,7 @@ def _reachable_bases(observed: Observation, bases: list[BackupRecord]) -> Iterat
     if recording is None or observed.recorder.report is None:
         return
     for earlier, later in pairwise(bases):
-        is_alike = (earlier.cluster_id, set(earlier.recipients)) == (later.cluster_id, set(later.recipients))
+        is_alike = (earlier.timeline_id, set(earlier.recipients)) == (later.timeline_id, set(later.recipients))
         reach = base_of(observed, earlier).reach(recording)
         if is_alike and earlier.revision <= later.revision <= reach:
             yield later

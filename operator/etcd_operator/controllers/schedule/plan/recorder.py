@@ -33,7 +33,7 @@ from etcd_operator.core.backup.restore_history import (
     request_entries,
     with_site,
 )
-from etcd_operator.core.continuous.segments import Span, cluster_id_of
+from etcd_operator.core.continuous.segments import Span, timeline_id_in
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
@@ -80,7 +80,7 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
     if observed.cluster_spec is None or observed.cluster.bootstrap is None or _find_obstacle(observed):
         return ()
     entries = cluster_id_entries(observed.cluster.restore_history or ())
-    history = with_site(entries, recorder.site, observed.known_cluster.cluster_id)
+    history = with_site(entries, recorder.site, observed.known_cluster.timeline_id)
     deployment = recorder_deployment(
         schedule, observed.cluster_spec, client_url(observed), recorder.image, history, observed.cluster.bootstrap.id
     )
@@ -97,7 +97,7 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
 def report_divergence(observed: Observation) -> tuple[Step, ...]:
     """Tell the EtcdCluster that the recorder has found another history. Its controller then starts a new timeline."""
     report = observed.recorder.report
-    if report is None or not observed.timeline_id or cluster_id_of(report.diverged_timeline) != observed.timeline_id:
+    if report is None or not observed.timeline_id or timeline_id_in(report.diverged_timeline) != observed.timeline_id:
         return ()
     body = {"metadata": {"annotations": {DIVERGED_TIMELINE: observed.timeline_id}}}
     return (MergePatch(kind="EtcdCluster", name=observed.schedule.spec.cluster_ref.name, body=body),)
@@ -200,7 +200,7 @@ def _has_unstored_history(observed: Observation) -> bool:
         return False
     completed = [backup for backup in observed.backups if backup.completed]
     is_on_copied_volumes = observed.timeline_id != observed.cluster.cluster_id
-    if is_on_copied_volumes and all(backup.cluster_id != observed.timeline_id for backup in completed):
+    if is_on_copied_volumes and all(backup.timeline_id != observed.timeline_id for backup in completed):
         return True
     requests = set(request_entries(history)).difference(*(backup.contents.history for backup in completed))
     return bool(requests) and not _may_share_store_with_original(observed)
@@ -214,7 +214,7 @@ def _may_share_store_with_original(observed: Observation) -> bool:
     if observed.backups:
         return False
     cluster, catalog = observed.known_cluster, checked_catalog(observed)
-    own_ids = {cluster.cluster_id, *former_cluster_ids(cluster.history)}
+    own_ids = {cluster.timeline_id, *former_cluster_ids(cluster.history)}
     if catalog and all(head.cluster_id in own_ids for head in catalog.histories or ()):
         return False
     own_forks = forks(cluster.history)
@@ -233,7 +233,7 @@ def next_base_time(observed: Observation) -> datetime | None:
         unusable = takewhile(lambda item: not item.good, observed.backups[::-1])
         stored_in_vain = sum(backup.completed for backup in unusable)
         return last.created_at + FAILED_BASE_INTERVAL * (1 << min(stored_in_vain, MAX_BASE_DOUBLINGS))
-    if not last.is_extra or last.cluster_id != observed.timeline_id:
+    if not last.is_extra or last.timeline_id != observed.timeline_id:
         return None
     return last.created_at + _extra_base_interval(observed)
 
@@ -241,7 +241,7 @@ def next_base_time(observed: Observation) -> datetime | None:
 def _extra_base_interval(observed: Observation) -> timedelta:
     """Slow down if the recorder keeps losing its place, because each gap needs a base of its own."""
     recent = (backup for backup in observed.base_backups if observed.at - backup.created_at < REPEATED_BASE_PERIOD)
-    count = sum(backup.is_extra and backup.cluster_id == observed.timeline_id for backup in recent)
+    count = sum(backup.is_extra and backup.timeline_id == observed.timeline_id for backup in recent)
     excess = min(max(count - PROMPT_EXTRA_BASES, 0), MAX_BASE_DOUBLINGS)
     return min(EXTRA_BASE_INTERVAL * (1 << 2 * excess), MAX_EXTRA_BASE_INTERVAL)
 

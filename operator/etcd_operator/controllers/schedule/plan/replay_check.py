@@ -25,7 +25,7 @@ def untested_bases(observed: Observation) -> tuple[BackupRecord, BackupRecord] |
         return None
     first, second = observed.base_backups[-2:]
     is_tested = last_test is not None and last_test.backup == second.name
-    if is_tested or first.cluster_id != second.cluster_id or first.revision >= second.revision:
+    if is_tested or first.timeline_id != second.timeline_id or first.revision >= second.revision:
         return None
     return first, second
 

@@ -112,7 +112,9 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
         return (Delete(kind="EtcdBackup", name=record.name, uid=record.uid),)
     if not observed.has_segments:
         return delete_backup(record)
-    remaining = [item for item in observed.good_backups if item.cluster_id == record.cluster_id and item not in deleted]
+    remaining = [
+        item for item in observed.good_backups if item.timeline_id == record.timeline_id and item not in deleted
+    ]
     remaining = [item for item in remaining if item.store == record.store] or remaining
     bases = [item for item in remaining if not item.has_released_segments]
     # A reference outlives its period only for comparisons. It would keep all later segments forever.

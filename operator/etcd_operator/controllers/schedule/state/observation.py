@@ -193,9 +193,9 @@ class Observation:
         for backup in self.backups:
             if not backup.good or backup.terminating:
                 continue
-            if backup.confirmed or backup.revision >= max_revisions.get(backup.cluster_id, 0):
+            if backup.confirmed or backup.revision >= max_revisions.get(backup.timeline_id, 0):
                 restorable.append(backup)
-            max_revisions[backup.cluster_id] = max(backup.revision, max_revisions.get(backup.cluster_id, 0))
+            max_revisions[backup.timeline_id] = max(backup.revision, max_revisions.get(backup.timeline_id, 0))
         return tuple(restorable)
 
     @property
@@ -226,7 +226,7 @@ class Observation:
     def accepted_at(self) -> datetime | None:
         """The last time at which the user chose the cluster's data over all that it had before."""
         choices, lineage = acceptances(self.known_cluster.history), cluster_lineage(self.cluster)
-        return max((choice.time for choice in choices if choice.cluster_id in lineage), default=None)
+        return max((choice.time for choice in choices if choice.timeline_id in lineage), default=None)
 
     @property
     def stored_acceptances(self) -> list[Acceptance]:
@@ -234,7 +234,7 @@ class Observation:
         history = set(self.known_cluster.history).union(*(backup.contents.history for backup in self.backups))
         fork_of = {fork.child: fork for fork in forks(history)}
         choices = acceptances(self.known_cluster.history)
-        return [choice for choice in choices if not came_with(choice, fork_of.get(choice.cluster_id))]
+        return [choice for choice in choices if not came_with(choice, fork_of.get(choice.timeline_id))]
 
     @property
     def succession(self) -> Succession:
@@ -249,7 +249,7 @@ class Observation:
         backups = self.backups[: self.backups.index(good[-1]) + 1]
         backups = tuple(backup for backup in backups if not backup.terminating and not backup.is_missing)
         lineage = cluster_lineage(self.cluster)
-        if times := [choice.time for choice in self.stored_acceptances if choice.cluster_id in lineage]:
+        if times := [choice.time for choice in self.stored_acceptances if choice.timeline_id in lineage]:
             backups = tuple(backup for backup in backups if backup.taken_at >= max(times))
         names = {backup.name for backup in good}
         names |= {backup.name for backup in backups if backup.completed and not backup.good}
@@ -271,8 +271,8 @@ class Observation:
     ) -> Contents | None:
         """Return the backup that the user chose by restoring it, if all of `chosen` have that restored data."""
         for fork in forks(self.known_cluster.history):
-            if fork.revision and accepted_at <= fork.time and {item.cluster_id for item in chosen} == {fork.child}:
-                parents = (item for item in reversed(series) if item.cluster_id == fork.parent)
+            if fork.revision and accepted_at <= fork.time and {item.timeline_id for item in chosen} == {fork.child}:
+                parents = (item for item in reversed(series) if item.timeline_id == fork.parent)
                 restorable = (item for item in parents if (item.revision or 0) <= fork.revision)
                 return max(restorable, key=lambda item: item.revision or 0, default=None)
         return None

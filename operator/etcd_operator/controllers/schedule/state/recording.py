@@ -11,8 +11,8 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.core.continuous.segments import (
     Recording,
     Span,
-    cluster_id_of,
     from_milliseconds,
+    timeline_id_in,
     timeline_of,
     to_milliseconds,
 )
@@ -45,7 +45,7 @@ def current_span(observed: Observation) -> Span | None:
     report = observed.recorder.report
     if not should_record(observed) or report is None or report.idle is None or seconds_until_late(observed) < 0:
         return None
-    return report.idle if cluster_id_of(report.idle.timeline) == observed.timeline_id else None
+    return report.idle if timeline_id_in(report.idle.timeline) == observed.timeline_id else None
 
 
 def present_base(observed: Observation) -> BackupRecord | None:
@@ -61,7 +61,7 @@ def base_of(observed: Observation, backup: BackupRecord) -> Base:
     """The status of an EtcdBackup lacks the upper bound of its revision, which only a replay needs."""
     return Base(
         name=backup.name,
-        timeline=timeline_of(observed.schedule.metadata.namespace, backup.cluster_id),
+        timeline=timeline_of(observed.schedule.metadata.namespace, backup.timeline_id),
         revision=backup.revision,
         latest_revision=backup.revision,
         started_at=backup.taken_at,
@@ -95,7 +95,7 @@ def restore_windows(observed: Observation) -> tuple[RestoreWindow, ...]:
     windows = find_windows(bases(observed), recording.with_spans([span] if span else []))
     return tuple(
         RestoreWindow(
-            cluster_id=cluster_id_of(window.timeline),
+            cluster_id=timeline_id_in(window.timeline),
             start=window.start,
             end=None if span and _grows_with(window, span) else window.end,
             after_hibernation=_follows_hibernation(observed, window, windows) or None,
@@ -142,7 +142,7 @@ def _keep(observed: Observation, window: RestoreWindow) -> RestoreWindow | None:
 
     The operator created each backup, and would have closed the window then if the recorder had stopped.
     """
-    backups = [backup for backup in observed.base_backups if backup.cluster_id == window.cluster_id]
+    backups = [backup for backup in observed.base_backups if backup.timeline_id == window.cluster_id]
     if not backups:
         return None
     start = max(window.start, base_of(observed, backups[0]).usable_from)

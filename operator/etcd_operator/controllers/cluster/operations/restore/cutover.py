@@ -212,7 +212,7 @@ def _new_history_entries(state: ClusterState, restore: PendingRestore, cluster_i
     known = {restore.id, *lineage(applied.cluster_id, applied.restore_history)}
     entries.update(entry for entry in restore.inherited if entry.partition("/")[0] not in known)
     if (request := pending_restore_request(state)) and request.accepted_at:
-        entries.add(Acceptance(cluster_id=cluster_id, time=request.accepted_at).entry)
+        entries.add(Acceptance(timeline_id=cluster_id, time=request.accepted_at).entry)
     if applied.bootstrapped:
         return entries | replaced_entries(applied.cluster_id, applied.restore_history)
     if applied.spec.bootstrap.from_:
