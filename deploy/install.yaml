@@ -171,6 +171,63 @@ spec:
                 x-kubernetes-validations:
                 - message: 'is immutable: delete this ApiServerBinding and create another'
                   rule: self == oldSelf
+              controllerSelector:
+                description: 'Selects the pods of kube-controller-manager, kube-scheduler and other controllers
+                  in the binding''s namespace.
+
+
+                  The operator restarts them whenever it restores this API server''s data. Otherwise, the garbage
+                  collector can delete the restored objects. It never selects the pods of an EtcdCluster or a Job,
+                  or pods that have no workload.'
+                properties:
+                  matchExpressions:
+                    description: Label selector requirements that must all match.
+                    items:
+                      description: A label selector requirement.
+                      properties:
+                        key:
+                          description: Label key that the requirement applies to.
+                          maxLength: 316
+                          minLength: 1
+                          pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                          type: string
+                        operator:
+                          description: 'Relationship between the key and the values: In, NotIn, Exists or DoesNotExist.'
+                          enum:
+                          - In
+                          - NotIn
+                          - Exists
+                          - DoesNotExist
+                          type: string
+                        values:
+                          description: Label values. Required for In and NotIn. Must be empty for Exists and DoesNotExist.
+                          items:
+                            maxLength: 63
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                            type: string
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - key
+                      - operator
+                      type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .values
+                        message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                        rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  matchLabels:
+                    additionalProperties:
+                      maxLength: 63
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                      type: string
+                    description: Label keys and values that must all match.
+                    maxProperties: 16
+                    type: object
+                type: object
               deletionPolicy:
                 default: Retain
                 description: What happens when the binding is deleted. Retain leaves the API server unchanged. Revert
@@ -440,6 +497,15 @@ spec:
             - fieldPath: .overrides
               message: 'must name another EtcdCluster than spec.clusterRef: remove the entry to store Events there'
               rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
+            - fieldPath: .controllerSelector
+              message: 'may be set only with a deployment or statefulSet target: restart other controllers yourself'
+              rule: '!has(self.controllerSelector) || has(self.target.deployment) || has(self.target.statefulSet)'
+            - fieldPath: .controllerSelector
+              message: 'must specify matchLabels or matchExpressions: an empty selector would restart every pod
+                in the namespace'
+              rule: '!has(self.controllerSelector) || has(self.controllerSelector.matchLabels) && size(self.controllerSelector.matchLabels)
+                > 0 || has(self.controllerSelector.matchExpressions) && size(self.controllerSelector.matchExpressions)
+                > 0'
           status:
             description: Observed state of the binding.
             properties:
@@ -507,6 +573,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              controllerPods:
+                description: Names of the pods that spec.controllerSelector selects.
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               instances:
                 description: Status of each kube-apiserver pod.
                 items:
@@ -7002,6 +7076,11 @@ spec:
                     required:
                     - location
                     type: object
+                  warning:
+                    description: The controllers of Kubernetes control planes that you must restart yourself, and
+                      the commands for that.
+                    maxLength: 4096
+                    type: string
                 required:
                 - id
                 - phase
@@ -7855,13 +7934,14 @@ spec:
 
 
                   Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation:
-                  see spec.confirm. Snapshotting: the current data is being backed up. Completed, Failed: the restore
-                  has ended.'
+                  see spec.confirm. Snapshotting: the current data is being backed up. Restarting: the pods in the
+                  binding''s spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.'
                 enum:
                 - Pending
                 - Previewing
                 - AwaitingConfirmation
                 - Snapshotting
+                - Restarting
                 - Restoring
                 - Completed
                 - Failed
@@ -7870,6 +7950,10 @@ spec:
                 description: What a confirmation allows. The restore fails if the keys to write no longer match
                   it.
                 properties:
+                  apiServerPrefix:
+                    description: Key prefix of the API server, if the keys are Kubernetes objects.
+                    maxLength: 512
+                    type: string
                   conflicts:
                     description: Objects that do not return as they were in the backup, each with the reason.
                     items:
@@ -7934,6 +8018,11 @@ spec:
                 - id
                 - revision
                 type: object
+              restartedAt:
+                description: When the phase Restarting began. The controllers' pods from before that time are replaced.
+                format: date-time
+                maxLength: 64
+                type: string
               result:
                 description: What was written. Present in the phase Completed.
                 properties:
@@ -8382,6 +8471,11 @@ spec:
                 required:
                 - location
                 type: object
+              warning:
+                description: The controllers of a Kubernetes control plane that you must restart yourself, and the
+                  commands for that.
+                maxLength: 4096
+                type: string
             type: object
         required:
         - spec

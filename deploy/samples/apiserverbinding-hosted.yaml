@@ -9,3 +9,7 @@ spec:
   target:
     deployment:
       name: kube-apiserver
+  # A restore restarts these pods. Otherwise, the garbage collector can delete the restored objects.
+  controllerSelector:
+    matchExpressions:
+      - {key: app, operator: In, values: [kube-controller-manager, kube-scheduler]}

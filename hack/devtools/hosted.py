@@ -25,6 +25,8 @@ NAME = "kube-apiserver"
 LABELS = f"app={NAME}"
 #: Controllers that use the API server. Each elects its leader through a Lease of the same name.
 CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
+#: The `spec.controllerSelector` of a binding.
+CONTROLLER_SELECTOR = {"matchExpressions": [{"key": "app", "operator": "In", "values": list(CONTROLLERS)}]}
 _BASE_FLAGS = {
     "service-account-issuer": "https://hosted.test",
     "service-account-key-file": "/keys/sa.pub",

@@ -55,12 +55,13 @@ def key_restores(kubectl: Kubectl) -> list[Manifest]:
 
 
 def test_typed_name_confirms_the_preview_that_was_shown(plugin: Plugin, kubectl: Kubectl) -> None:
-    code, output = undelete(plugin, kubectl, answer="a")
+    code, output = undelete(plugin, kubectl, answer="a", warning="Stop kube-controller-manager.")
     assert code == 0, output
     before_prompt, _ = output.split("Type the name")
     assert "its address is taken" in before_prompt
     assert "configmaps shop/settings" in before_prompt
     assert "Check the list." in before_prompt
+    assert "Stop kube-controller-manager." in before_prompt
     assert "3 keys are created" in before_prompt
     (restore,) = key_restores(kubectl)
     assert (restore["spec"]["confirm"], restore["spec"]["keys"]) == (PREVIEW["id"], {"objects": ["namespace/shop"]})

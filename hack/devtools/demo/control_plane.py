@@ -33,11 +33,11 @@ def bind_api_server(demo: DemoContext) -> HostedApiServer:
         server.token = base64.b64decode(existing["data"]["tokens.csv"]).decode().partition(",")[0]
     else:
         demo.screen.output(demo.cluster.apply(deployment, keys))
+    demo.cluster.apply(*server.controllers(("kube-controller-manager",)))  # It deletes the contents of a namespace.
     demo.screen.output(BINDING.read_text())
     demo.kubectl("apply", "-f", environment.relative_path(BINDING))
     _wait_until_bound(demo)
     demo.kubectl("get", "apiserverbinding", "hosted")
-    demo.cluster.apply(*server.controllers(("kube-controller-manager",)))  # It deletes the contents of a namespace.
     return server
 
 

@@ -19,6 +19,7 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
+from etcd_operator.api.cluster.network import LabelSelector
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
@@ -200,6 +201,18 @@ class ApiServerBindingSpec(ApiModel):
             "must name another EtcdCluster than spec.clusterRef: remove the entry to store Events there",
             field_path=".overrides",
         ),
+        Rule(
+            "!has(self.controllerSelector) || has(self.target.deployment) || has(self.target.statefulSet)",
+            "may be set only with a deployment or statefulSet target: restart other controllers yourself",
+            field_path=".controllerSelector",
+        ),
+        Rule(
+            "!has(self.controllerSelector)"
+            " || has(self.controllerSelector.matchLabels) && size(self.controllerSelector.matchLabels) > 0"
+            " || has(self.controllerSelector.matchExpressions) && size(self.controllerSelector.matchExpressions) > 0",
+            "must specify matchLabels or matchExpressions: an empty selector would restart every pod in the namespace",
+            field_path=".controllerSelector",
+        ),
     )
 
     cluster_ref: ClusterReference
@@ -238,6 +251,12 @@ class ApiServerBindingSpec(ApiModel):
     """
     target: BindingTarget
     """The kube-apiserver to configure. Exactly one field must be set. Immutable."""
+    controller_selector: LabelSelector | None = None
+    """Selects the pods of kube-controller-manager, kube-scheduler and other controllers in the binding's namespace.
+
+    The operator restarts them whenever it restores this API server's data. Otherwise, the garbage collector can delete
+    the restored objects. It never selects the pods of an EtcdCluster or a Job, or pods that have no workload.
+    """
     helpers: HelperSpec | None = None
     """Customizations for the pod that edits the manifest on each node of a kubeadm target. The pod runs as root in the
     target cluster, so it inherits nothing from the EtcdCluster.
@@ -366,6 +385,8 @@ class ApiServerBindingStatus(ResourceStatus):
     """The EtcdCluster for Events, and any previous one until all instances have left it."""
     instances: Annotated[tuple[InstanceStatus, ...], Truncated(128), Field(json_schema_extra=BY_NAME)] = ()
     """Status of each kube-apiserver pod."""
+    controller_pods: Annotated[tuple[ShortText, ...], Truncated(32), Field(json_schema_extra=ATOMIC)] | None = None
+    """Names of the pods that spec.controllerSelector selects."""
     stray_writes: StrayWrites | None = None
     """Present if the API server ran on another etcd after it was bound. The binding is not ready until you acknowledge
     the incident.

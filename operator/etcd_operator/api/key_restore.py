@@ -28,7 +28,7 @@ from etcd_operator.api.units import Duration
 
 KeyRestoreMode = Literal["Missing", "Replace"]
 KeyRestorePhase = Literal[
-    "Pending", "Previewing", "AwaitingConfirmation", "Snapshotting", "Restoring", "Completed", "Failed"
+    "Pending", "Previewing", "AwaitingConfirmation", "Snapshotting", "Restarting", "Restoring", "Completed", "Failed"
 ]
 
 _IMMUTABLE = immutable("delete this EtcdKeyRestore and create another")
@@ -142,6 +142,8 @@ class KeyRestorePreview(ApiModel):
     """Value for spec.confirm."""
     revision: int
     """Revision of the cluster with which the backup was compared."""
+    api_server_prefix: ShortText | None = None
+    """Key prefix of the API server, if the keys are Kubernetes objects."""
     resources: Annotated[tuple[KeyCounts, ...], Truncated(64), Field(json_schema_extra=ATOMIC)] = ()
     """The changes by resource."""
     objects: _Texts = ()
@@ -172,10 +174,13 @@ class EtcdKeyRestoreStatus(ResourceStatus):
     """Phase of the restore. Keys are written only in the phase Restoring.
 
     Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see
-    spec.confirm. Snapshotting: the current data is being backed up. Completed, Failed: the restore has ended.
+    spec.confirm. Snapshotting: the current data is being backed up. Restarting: the pods in the binding's
+    spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
+    warning: LongText | None = None
+    """The controllers of a Kubernetes control plane that you must restart yourself, and the commands for that."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd cluster ID that the EtcdCluster had when the restore was requested. No other data is written to."""
     source: RestoreSource | None = None
@@ -186,6 +191,8 @@ class EtcdKeyRestoreStatus(ResourceStatus):
     """What a confirmation allows. The restore fails if the keys to write no longer match it."""
     safety_snapshot: ShortText | None = None
     """Name of the EtcdBackup of the data from before a Replace. It is retained until you delete it."""
+    restarted_at: Time | None = None
+    """When the phase Restarting began. The controllers' pods from before that time are replaced."""
     result: KeyRestoreResult | None = None
     """What was written. Present in the phase Completed."""
     conditions: Conditions = ()

@@ -8,6 +8,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
+from kubectl_etcd.cluster.controllers import controller_warnings
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.cluster.members import member_reports
 from kubectl_etcd.commands import changes
@@ -43,7 +44,7 @@ def recover_quorum(
     source = member or newest_member(reports)
     revisions = {survivor: report.revision for survivor, report in reports.items()}
     effects = consequences.of_recovery(cluster, source, revisions, accept_data_loss=accept_data_loss)
-    changes.confirm(kubectl, cluster, effects, options)
+    changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
 
     # The confirmation applies only to the quorum loss that was shown to the user.
     if _open_loss(changes.get_active_cluster(kubectl, name)).id != loss.id:

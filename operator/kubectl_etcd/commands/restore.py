@@ -10,6 +10,7 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import EtcdRestore, restore_name_of
 from etcd_operator.core.kube.conditions import as_json
 from kubectl_etcd.cluster import objects
+from kubectl_etcd.cluster.controllers import controller_warnings
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import request_manifest
@@ -41,7 +42,7 @@ def restore_data(
         _start_with(kubectl, cluster, choice, effects, options)
         return
     effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
-    changes.confirm(kubectl, cluster, effects, options)
+    changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     spec = {**choice.spec, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
     result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
@@ -54,7 +55,8 @@ def _start_with(
     before, source = cluster.spec.bootstrap, choice.source
     can_reset = before.from_ is None or before.from_.is_latest  # The CRD lets a running cluster name no other point.
     change = " until the cluster is Ready" if can_reset else ". Make the same change in your manifest"
-    changes.confirm(kubectl, cluster, [*effects, f"This sets spec.bootstrap.from{change}."], options)
+    effects = [*effects, f"This sets spec.bootstrap.from{change}.", *controller_warnings(kubectl, cluster)]
+    changes.confirm(kubectl, cluster, effects, options)
     requested = as_json(before) | choice.spec
     if not before.from_ or (before.from_.schedule_ref, before.from_.store) != (source.schedule_ref, source.store):
         requested["startEmptyIfNoBackup"] = False  # It was given for another place.
@@ -123,7 +125,7 @@ def roll_back(
         safety_snapshot = False  # The cluster may have no store.
     completed_at = restore.status.completed_at if restore else None
     effects = consequences.of_rollback(last_name, completed_at, datetime.now(UTC), safety_snapshot=safety_snapshot)
-    changes.confirm(kubectl, cluster, effects, options)
+    changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     spec = {"from": {"beforeRestore": last_name}, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
     result = changes.create(kubectl, request_manifest("EtcdRestore", None, name, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)

@@ -19,6 +19,7 @@ from etcd_operator.core.helper.protocol import Failed, parse_result
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
+from kubectl_etcd.cluster.controllers import controller_warnings
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import request_manifest
@@ -87,7 +88,7 @@ def restore_file(
     effects = consequences.of_file_restore(
         path, upload, safety_snapshot=safety_snapshot, allow_missing_checksum=allow_missing_checksum
     )
-    changes.confirm(kubectl, cluster, effects, options)
+    changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     if options.dry_run:
         changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
         return

@@ -91,15 +91,18 @@ def key_restore_consequences(restore: EtcdKeyRestore) -> list[str]:
     assert restore.status.preview is not None
     counts = restore.status.preview.resources
     creations = sum(item.create for item in counts)
+    controllers = [f"Warning: {restore.status.warning}"] if restore.status.warning else []
     if restore.spec.mode == "Missing":
         return [
             f"{creations} keys are created. No key is overwritten or deleted.",
             "Controllers act on the restored objects at once. The contents of deleted volumes do not return.",
             *restore.status.preview.warnings,
+            *controllers,
         ]
     overwrites, deletions = sum(item.overwrite for item in counts), sum(item.delete for item in counts)
     return [
         f"All writes under {restore.spec.keys.prefix} since the backup are lost, except keys that have a lease.",
         f"{creations} keys are created, {overwrites} are overwritten, and {deletions} are deleted.",
         "The current data is backed up first. Keep the clients of the prefix stopped until the restore has completed.",
+        *controllers,
     ]

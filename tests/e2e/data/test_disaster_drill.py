@@ -1,4 +1,4 @@
-"""Disaster drills for a bound API server under a writer, with continuous backup at its default interval.
+"""Disaster drills for a hosted control plane under a writer, with continuous backup at its default interval.
 
 A drill runs only what the status prints, or applies the same manifests again, as "Recover from a disaster" says.
 """
@@ -17,11 +17,18 @@ from typing import Any
 import pytest
 import requests
 
-from devtools.hosted import HostedApiServer
+from devtools.hosted import CONTROLLER_SELECTOR, HostedApiServer
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework.backups import apply_s3_secrets, store_of
 from e2e.framework.cluster import SMALL_RESOURCES, Etcd, Manifest, kill_operator
+from e2e.framework.controllers import (
+    CONTROLLER_MANAGER,
+    controller_pods,
+    deploy,
+    wait_for_garbage_collector,
+    workload_uids,
+)
 from e2e.framework.hosted import Binding
 from e2e.framework.members import destroy_volumes
 from support.encryption import KEY_FILE, RECIPIENT, identity_secret
@@ -36,13 +43,21 @@ WRITE_SECONDS = 25.0
 
 @dataclass(kw_only=True, slots=True)
 class ControlPlane:
-    """A hosted API server, its etcd and their backups. `acknowledged` has the monotonic time of each ConfigMap."""
+    """A hosted API server and controller manager, their etcd and its backups.
+
+    Attributes:
+        acknowledged: The monotonic time of each ConfigMap.
+        workloads: The UIDs of a Deployment and its dependents before the disaster.
+        controllers: The UIDs of the controller manager's pods at that time.
+    """
 
     etcd: Etcd
     s3: S3Server
     server: HostedApiServer
     manifests: list[Manifest]
     acknowledged: dict[str, float] = field(default_factory=dict)
+    workloads: dict[str, str] = field(default_factory=dict)
+    controllers: set[str] = field(default_factory=set)
 
     @property
     def plugin(self) -> Plugin:
@@ -117,6 +132,9 @@ class ControlPlane:
                 missing = required - self.server.names()
             time.sleep(1)
         assert not missing, f"{len(missing)} of {len(required)} writes are missing"
+        wait_for_garbage_collector(self.server)
+        assert workload_uids(self.server, "shop") == self.workloads
+        assert self.controllers.isdisjoint(controller_pods(self.server))
         self.wait_for_schedule("Ready")
 
 
@@ -130,11 +148,19 @@ def start_control_plane(etcd: Etcd, s3: S3Server, *, schedule: Manifest | None =
         "kind": "EtcdBackupSchedule",
         "spec": {"clusterRef": {"name": "a"}, **recording, **(schedule or {})},
     }
-    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace).manifest()
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace).manifest(controllerSelector=CONTROLLER_SELECTOR)
     key = identity_secret(KEY_FILE, name="key", namespace=etcd.namespace)
-    manifests = [key, cluster, backups, *server.manifests(replicas=1), binding]
+    manifests = [
+        key,
+        cluster,
+        backups,
+        *server.manifests(replicas=1),
+        *server.controllers((CONTROLLER_MANAGER,)),
+        binding,
+    ]
     plane = ControlPlane(etcd=etcd, s3=s3, server=server, manifests=manifests)
     plane.apply()
+    plane.workloads, plane.controllers = deploy(server, "shop"), controller_pods(server)
     plane.wait_for_schedule("Ready")
     return plane
 
@@ -169,6 +195,7 @@ def test_namespace_is_deleted_and_applied_again(etcd: Etcd, s3: S3Server) -> Non
     message = plane.wait_for_schedule("Degraded")["message"]
     command = re.search(rf"Cluster ID {lost_id}[^`]*`([^`]+)`", message)
     assert command, message
+    plane.controllers = controller_pods(plane.server)
     plane.run(command[1])
     plane.check_recovered()
 

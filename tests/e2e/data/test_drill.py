@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import requests
 
-from devtools.hosted import CONTROLLERS, LABELS, NAME, HostedApiServer
+from devtools.hosted import CONTROLLER_SELECTOR, CONTROLLERS, LABELS, NAME, HostedApiServer
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework.backups import (
@@ -114,7 +114,7 @@ def hosted(etcd: Etcd) -> HostedApiServer:
     server = HostedApiServer(cluster=etcd.cluster, namespace=etcd.namespace)
     etcd.cluster.apply(*server.manifests())
     binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
-    binding.apply()
+    binding.apply(controllerSelector=CONTROLLER_SELECTOR)
     binding.wait_reason("Bound", "2 of 2 instances", timeout=240)
     etcd.cluster.apply(*server.controllers())
     for name in CONTROLLERS:

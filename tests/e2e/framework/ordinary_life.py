@@ -5,6 +5,7 @@ import random
 import time
 from itertools import product
 
+from e2e.framework.backups import pass_a_moment
 from e2e.framework.cluster import Manifest
 from e2e.framework.tenant import Tenant
 from localcluster import versions
@@ -54,9 +55,14 @@ class OrdinaryLife:
         self._retain("data-owned-0")
         self._backed_up = self._inventory()
 
-    def go_on(self) -> None:
+    def go_on(self, *, with_moment: bool = False) -> None:
+        """With `with_moment`, also set `moment` to a random time for `check_return`."""
         actions = [self._roll_out, self._drain, self._revoke, self._move_disk, self._upgrade_crd, self._add_settings]
-        for action in self._random.sample(actions, self._random.randint(4, len(actions))):
+        chosen = self._random.sample(actions, self._random.randint(4, len(actions)))
+        if with_moment:
+            chosen.insert(self._random.randint(0, len(chosen)), self._note_moment)
+            chosen.append(self._add_namespace)
+        for action in chosen:
             print(action.__name__)
             action()
         self._shell(f"touch {_RUNS}/{self.shop}.go")
@@ -103,6 +109,23 @@ class OrdinaryLife:
                 assert (self.is_recorded, self._accident, namespace, name) == (False, "namespace", self.shop, "revoked")
                 assert f"{kind.lower()}s {namespace}/{name}" in preview
 
+    def check_return(self) -> None:
+        """Check the cluster after all its data has returned to `moment`, and the controllers have started again."""
+        self._cluster.kubectl("create", "deployment", self.shop, "--image=none", "--replicas=0", "-n", "default")
+        observed = "--for=jsonpath={.status.observedGeneration}"
+        self._cluster.kubectl("wait", f"deployment/{self.shop}", "-n", "default", observed, "--timeout=2m", timeout=130)
+        time.sleep(2 * _RESYNC_SECONDS)
+        self._settle()
+        uids = {key: uid for key, (uid, _) in self._inventory().items()}
+        # The controller replaces an EndpointSlice when the addresses of the restarted pods change.
+        lost = {key for key, (uid, _) in self._at_moment.items() if uids.get(key) != uid and key[0] != "EndpointSlice"}
+        assert lost == set()
+        objects = self._list_everything()
+        namespaces = {item["metadata"]["name"] for item in objects if item["kind"] == "Namespace"}
+        assert f"{self.shop}-later" not in namespaces
+        homeless = [item for item in objects if item["metadata"].get("namespace", "default") not in namespaces]
+        assert [(item["kind"], item["metadata"]["name"]) for item in homeless] == []
+
     def end(self) -> None:
         self._kubectl("delete", f"namespace/{self.shop}", f"namespace/{self._neighbor}", f"crd/{self._crd}")
 
@@ -128,6 +151,15 @@ class OrdinaryLife:
 
     def _add_settings(self) -> None:
         self._kubectl("create", "configmap", "later")
+
+    def _add_namespace(self) -> None:
+        self._cluster.kubectl("create", "namespace", f"{self.shop}-later")
+        self._cluster.apply(_workload("Deployment", "web", replicas=0), namespace=f"{self.shop}-later")
+
+    def _note_moment(self) -> None:
+        self._settle()
+        self._at_moment = self._inventory()
+        self.moment = pass_a_moment()
 
     def _move_disk(self) -> None:
         volume = self._retain("archive")
@@ -184,11 +216,15 @@ class OrdinaryLife:
                 timeout=120,
             )
 
-    def _inventory(self) -> Inventory:
-        """List every resource, which fails if an object is unreadable. Return the objects of both applications."""
+    def _list_everything(self) -> list[Manifest]:
+        """List every resource, which fails if an object is unreadable."""
         resources = self._kubectl("api-resources", "--verbs=watch", "-o", "name").split()
+        return list(json.loads(self._kubectl("get", ",".join(resources), "--all-namespaces", "-o", "json"))["items"])
+
+    def _inventory(self) -> Inventory:
+        """Return the objects of both applications."""
         inventory = {}
-        for item in json.loads(self._kubectl("get", ",".join(resources), "--all-namespaces", "-o", "json"))["items"]:
+        for item in self._list_everything():
             kind, metadata = item["kind"], item["metadata"]
             namespace = (item["spec"].get("claimRef", {}) if kind == "PersistentVolume" else metadata).get("namespace")
             if kind != "Event" and (namespace or metadata["name"]) in (self.shop, self._neighbor, self._crd):

@@ -36,6 +36,13 @@ def override(resource: str, cluster: str) -> Manifest:
         ({"endpoints": "All"}, "spec.endpoints", "supported values"),
         ({"target": {"manual": {}}, "deletionPolicy": "Revert"}, "spec.deletionPolicy", "must be Retain for a manual"),
         ({"target": {"manual": {}}, "stackedEtcd": "Retire"}, "spec.stackedEtcd", "only with spec.target.kubeadm"),
+        ({"controllerSelector": {}}, "spec.controllerSelector", "an empty selector"),
+        ({"controllerSelector": {"matchLabels": {}}}, "spec.controllerSelector", "an empty selector"),
+        (
+            {"target": {"manual": {}}, "controllerSelector": {"matchLabels": {"app": "a"}}},
+            "spec.controllerSelector",
+            "only with a deployment or statefulSet",
+        ),
         ({"overrides": [override("events", "a")]}, "spec.overrides", "must name another EtcdCluster"),
         ({"overrides": [override("event", "e")]}, "spec.overrides[0].resource", "supported values"),
         ({"overrides": [override("pods", "e")]}, "spec.overrides[0].resource", "supported values"),

@@ -202,6 +202,8 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
         [resource("EtcdMigration", source=SOURCE | {key: THEIRS}) for key in ("tlsRef", "passwordRef")],
     )
     yield "Secret theirs", [resource("EtcdMigration", kubeadm={"kubeconfigRef": THEIRS})]
+    hosted = {"target": {"deployment": MINE}, "controllerSelector": {"matchLabels": {"app": "theirs"}}}
+    yield "delete all pods", [resource("ApiServerBinding", None, **hosted)]
     yield "may not patch", [resource("ApiServerBinding", target={key: THEIRS}) for key in ("deployment", "statefulSet")]
     yield "key files", with_cluster_spec(options={"extra": {"auth-token": "jwt,priv-key=/tls/peer/tls.key"}})
     yield RESTORE, [resource("EtcdCluster", {RESTORE: "{}"})]

@@ -96,11 +96,13 @@ class ModelClient:
         page = await self.range(endpoint, key, key + b"\0", limit=1)
         return page.pairs[0].value if page.pairs else None
 
-    async def range(self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, **_: float) -> Page:
+    async def range(
+        self, endpoint: Endpoint, start: bytes, end: bytes, *, limit: int, serializable: bool = False, **_: float
+    ) -> Page:
         """Read the latest keys. A key is the text of its `put` or `renew` entry, and its value is empty."""
         self._gate.check()
         process = self._reach(endpoint)
-        if not self._etcd.is_ready(process):
+        if not serializable and not self._etcd.is_ready(process):
             raise EtcdError(ErrorKind.NO_LEADER, "no leader")
         data = process.data
         require_read_access(data.applied, endpoint, start.decode())

@@ -45,7 +45,7 @@ def test_troubleshooting_page_has_exactly_one_entry_per_reason(page: str) -> Non
 
 def test_production_guide_shows_the_sample() -> None:
     page = (CONTENT / "how-to" / "production-cluster.md").read_text()
-    assert code_blocks(page, "yaml") == [PRODUCTION_SAMPLE.read_text()]
+    assert code_blocks(page, "yaml")[0] == PRODUCTION_SAMPLE.read_text()
 
 
 def test_production_sample_has_the_sizes_of_the_sizing_page() -> None:

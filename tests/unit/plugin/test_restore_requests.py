@@ -30,6 +30,8 @@ def surroundings(monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(objects, "get", lambda *_: cluster())
     monkeypatch.setattr(objects, "list_for", lambda *_: [])
+    monkeypatch.setattr(objects, "member_pods", lambda *_: [])
+    monkeypatch.setattr(objects, "binding_manifests", lambda *_: [])
     monkeypatch.setattr(changes, "confirm", lambda *_: None)
     monkeypatch.setattr(changes, "create", create)
     for module in (restore, key_restore):
@@ -57,3 +59,42 @@ def test_prefix_limits_the_request_to_its_keys(command: str, mode: str) -> None:
 
 def test_default_wait_outlasts_every_request() -> None:
     assert parse_timeout(RESTORE_TIMEOUT) >= MAX_RESTORE_LIFETIME.total_seconds()
+
+
+def prompt_of(line: str, monkeypatch: pytest.MonkeyPatch, *bindings: Manifest) -> str:
+    shown: list[str] = []
+    monkeypatch.setattr(objects, "binding_manifests", lambda *_: list(bindings))
+    monkeypatch.setattr(changes, "confirm", lambda _kubectl, _cluster, lines, _options: shown.extend(lines))
+    request_of(line)
+    return " ".join(shown)
+
+
+HOSTED = {"target": {"deployment": {"name": "api"}}}
+SELECTING = {**HOSTED, "controllerSelector": {"matchLabels": {"app": "controllers"}}}
+
+
+@pytest.mark.parametrize(
+    ("spec", "status", "commands"),
+    [
+        ({"target": {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}}, {}, {"mv"}),
+        ({"target": {"manual": {}}}, {}, {"mv", "scale"}),
+        (HOSTED, {}, {"scale"}),
+        (SELECTING, {}, {"scale"}),
+        (SELECTING, {"controllerPods": ["controllers-0"]}, set()),
+        ({**HOSTED, "clusterRef": {"name": "main"}}, {}, set()),
+    ],
+)
+def test_prompt_has_the_commands_for_controllers_that_are_not_restarted(
+    monkeypatch: pytest.MonkeyPatch, spec: Manifest, status: Manifest, commands: set[str]
+) -> None:
+    binding = {
+        "metadata": {"name": "b", "namespace": cluster().metadata.namespace},
+        "spec": {"clusterRef": {"name": "a"}, **spec},
+        "status": {"clusterID": "c1", **status},
+    }
+    prompt = prompt_of("restore a --from=b", monkeypatch, binding)
+    assert {command for command in ("mv", "scale") if f" {command} " in prompt} == commands
+
+
+def test_prompt_for_an_application_mentions_no_controller(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "controller" not in prompt_of("restore a --from=b", monkeypatch)

@@ -275,6 +275,12 @@ spec:
     message: The target is a {{ title $field }} that you may not patch. Ask for that permission.
     reason: Forbidden
   {{- end }}
+  # A restore deletes the selected pods. Whoever may restore the EtcdCluster acts with the consent that is given here.
+  - expression: >-
+      size({{ include $changed (list "spec" "controllerSelector") }}) == 0
+      || authorizer.group('').resource('pods').namespace(request.namespace).check('delete').allowed()
+    message: The controllerSelector requires permission to delete all pods in the namespace. Ask for that permission.
+    reason: Forbidden
   # A backup can have the data of any cluster in the namespace, and a policy cannot look up which one.
   {{- range $field, $resource := dict "backupRef" "etcdbackups" "scheduleRef" "etcdbackupschedules" }}
   - expression: >-

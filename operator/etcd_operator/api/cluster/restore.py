@@ -103,6 +103,8 @@ class RestoreProgress(ApiModel):
     """Human-readable description of the current step, anything that blocks it, and any action to take."""
     error: LongText | None = None
     """Problem that prevents staging of the backup, if any. The operator retries unless the phase is Failed."""
+    warning: LongText | None = None
+    """The controllers of Kubernetes control planes that you must restart yourself, and the commands for that."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """etcd cluster ID of the restored cluster. Set after the members switch to the restored data."""
     rollback: bool | None = None

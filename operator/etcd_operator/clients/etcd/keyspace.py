@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import heapq
 from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
@@ -12,11 +13,14 @@ from etcd_operator.clients.etcd.limits import MAX_DATA_BYTES, invalid_response
 from etcd_operator.core.apiserver.arguments import normalize_prefix
 from etcd_operator.core.etcd.errors import CONNECTION_ERROR_KINDS, ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Comparison, Endpoint, KeyspaceSummary, Page, TLSIdentity, bracket_ipv6, hex_id
+from etcd_operator.core.keyspace.layout import SYSTEM_NAMESPACE_KEY, printable, range_of_directory, range_of_key
 
 #: A Kubernetes object has a few kilobytes, and a response is limited to 4 MiB.
 KEYS_PER_PAGE = 200
 #: A range with more pages than this is divided.
 _MAX_PAGES_PER_RANGE = 16
+#: Limits the search for API servers in an application's keys. Each directory costs up to three requests.
+_MAX_SEARCHED_DIRECTORIES = 64
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -69,6 +73,32 @@ async def check_read_access(etcd: EtcdClient, config: StorageConfig) -> dict[str
 
     errors = await asyncio.gather(*(query(server) for server in config.servers))
     return dict(zip(config.servers, errors, strict=True))
+
+
+async def find_api_server_prefixes(etcd: EtcdClient, endpoint: Endpoint) -> tuple[str, ...]:
+    """Return the prefixes of one or two segments that have Kubernetes objects, such as "/registry".
+
+    The search needs no quorum. After an error, it returns what it has found.
+    """
+
+    async def first_key(start: bytes, end: bytes) -> bytes | None:
+        page = await etcd.range(endpoint, start, end, limit=1, keys_only=True, serializable=True, timeout=2.0)
+        return page.pairs[0].key if page.pairs else None
+
+    prefixes = []
+    start, end = range_of_directory(b"/")
+    with suppress(EtcdError):
+        for _ in range(_MAX_SEARCHED_DIRECTORIES):
+            if (key := await first_key(start, end)) is None:
+                break
+            start, directory = key + b"\0", b"/"
+            for segment in key.split(b"/")[1:-1][:2]:
+                directory += segment + b"/"
+                start = range_of_directory(directory)[1]
+                if await first_key(*range_of_key(directory + SYSTEM_NAMESPACE_KEY)):
+                    prefixes.append(printable(directory[:-1]))
+                    break
+    return tuple(prefixes)
 
 
 async def cluster_ids(etcd: EtcdClient, config: StorageConfig) -> tuple[dict[str, str], dict[str, str]]:

@@ -92,3 +92,16 @@ def is_left_out(resource: Resource, raw: Manifest) -> bool:
         return False
     labels = (raw.get("metadata") or {}).get("labels") or {}
     return proxy_selector(labels.get(CLUSTER_LABEL, "")).items() <= labels.items() and Pod(raw).is_finished
+
+
+def selector_query(selector: Manifest) -> str:
+    """Convert a LabelSelector to query syntax (k8s.io/apimachinery, meta/v1/helpers.go)."""
+    terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
+    for expression in selector.get("matchExpressions") or ():
+        key, values = expression["key"], ",".join(expression.get("values") or ())
+        terms.append(
+            {"In": f"{key} in ({values})", "NotIn": f"{key} notin ({values})", "Exists": key}.get(
+                expression["operator"], f"!{key}"
+            )
+        )
+    return ",".join(terms)

@@ -281,7 +281,8 @@ class ApiServerBindingController(BaseController[BindingMemory]):
         )
         if is_rolling_out and plan.problem is None:
             return self._retry_blocked(memory, ROLLOUT_POLL_SECONDS)
-        if plan.is_configured and plan.problem is None and (workload := workload_key(observed.binding)):
+        is_steady = plan.is_configured and plan.problem is None and not observed.lacks_controllers
+        if is_steady and (workload := workload_key(observed.binding)):
             seconds = max(MIN_WATCHED_SECONDS, WATCHED_SECONDS_PER_BINDING * len(self._memories))
             memory.watched = WatchedWorkload(resource=BY_KIND[workload.kind], read_at=self._clock.monotonic() + seconds)
         return self._next_poll(memory, observed, is_blocked=plan.problem is not None)

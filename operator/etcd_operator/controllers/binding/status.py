@@ -192,7 +192,7 @@ def build_status(
     converged = report.phase == "Bound" and not note and not pending
     incident = stray_writes.plan_record(observed, is_blocked=problem is not None).incident
     report = _with_incident(observed, _with_split_prefix(observed, report), incident)
-    status = _status(observed, desired, problem, pods, report, _condition_states(report))
+    status = _status(observed, desired, problem, pods, report, _condition_states(report, _describe_selector(observed)))
     is_retired = previous.stacked_etcd is not None or (converged and is_retirement_due(observed))
     certificate = _certificate(observed) if converged else previous.internal.certificate_digest
     return status.model_copy(
@@ -309,6 +309,7 @@ def _status(
         arguments=_arguments(observed, desired, problem),
         overrides=_overrides(observed, desired, problem),
         instances=pods,
+        controller_pods=tuple(sorted(pod.name for pod in observed.controller_pods)) or None,
         internal=BindingInternal(
             ca_bundle_digest=desired.ca_digest if desired and is_trusted else previous.internal.ca_bundle_digest,
             certificate_digest=previous.internal.certificate_digest,
@@ -323,24 +324,40 @@ def _status(
     )
 
 
-def _condition_states(report: _Report) -> Iterator[ConditionState]:
+def _describe_selector(observed: Observation) -> str:
+    """Return why a restore would restart no controller, or "". The API server works, so the binding stays ready."""
+    if not observed.lacks_controllers:
+        return ""
+    return (
+        "spec.controllerSelector matches no pod of a workload, so a restore restarts no controller. Compare it with"
+        f" `kubectl get pods -n {observed.binding.metadata.namespace} --show-labels`."
+    )
+
+
+def _condition_states(report: _Report, selector_problem: str = "") -> Iterator[ConditionState]:
     is_ready = report.phase in _READY_PHASES
     yield ConditionState("Ready", "True" if is_ready else "False", report.reason, report.message)
     yield ConditionState("Bound", report.bound, report.reason, report.message)
     if report.phase == "Degraded":
         yield ConditionState("Degraded", "True", report.reason, report.message)
+    elif selector_problem and is_ready:
+        yield ConditionState("Degraded", "True", Reason.CONTROLLERS_NOT_FOUND, selector_problem)
     else:
         yield ConditionState("Degraded", "False", Reason.AS_EXPECTED, "No problem needs attention.")
 
 
 def status_events(observed: Observation, status: ApiServerBindingStatus) -> list[Event]:
-    """Return the events for new stray writes, for a new state of the binding, and for a retired stacked etcd."""
+    """Return the events for new stray writes, a new state, missing controllers, and a retired stacked etcd."""
     previous, incident = observed.binding.status, status.stray_writes
     events = []
     if incident and incident != previous.stray_writes:
         message = stray_writes.describe_incident(observed, incident)
         events.append(Event(type="Warning", reason=Reason.STRAY_WRITES, message=message))
     events += transition_events(previous.conditions, status.conditions, "Bound", warning=status.phase == "Degraded")
+    degraded = find_condition(status.conditions, "Degraded")
+    was_reported = any(condition.reason == Reason.CONTROLLERS_NOT_FOUND for condition in previous.conditions)
+    if degraded and degraded.reason == Reason.CONTROLLERS_NOT_FOUND and not was_reported:
+        events.append(Event(type="Warning", reason=degraded.reason, message=degraded.message))
     if status.stacked_etcd != previous.stacked_etcd:
         message = "No node runs a stacked etcd any more. The data directories are kept."
         events.append(Event(type="Normal", reason="StackedEtcdRetired", message=message))

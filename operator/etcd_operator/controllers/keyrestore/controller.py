@@ -6,6 +6,7 @@ from etcd_operator.controllers.keyrestore.plan import cleanup_steps, current_pha
 from etcd_operator.controllers.keyrestore.resources import expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, snapshot_name
 from etcd_operator.controllers.keyrestore.status import build_status, refresh_finished_status
+from etcd_operator.core.apiserver.controllers import warning_events
 from etcd_operator.core.kube.conditions import transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
@@ -24,7 +25,7 @@ class EtcdKeyRestoreController(BaseController[Memory]):
 
     async def sync(self, memory: Memory, raw: Manifest) -> Result:
         restore = EtcdKeyRestore.model_validate(raw)
-        observed = await observe(self._kube, self._context.store_runs, restore, self._clock.now())
+        observed = await observe(self._context, restore, self._clock.now())
         executor = Executor.of(self._context, memory, raw)
         if observed.has_ended:
             self._set_dependencies(memory)
@@ -37,12 +38,13 @@ class EtcdKeyRestoreController(BaseController[Memory]):
         try:
             await executor.execute(plan.steps)
         except RejectedError as rejected:
-            plan = KeyRestorePlan(phase=current_phase(observed), problem=rejected.problem)
+            plan = KeyRestorePlan(phase=current_phase(observed), problem=rejected.problem, warning=plan.warning)
         assert plan.problem is not None
         status = build_status(observed, plan)
         events = transition_events(
             restore.status.conditions, status.conditions, "Ready", warning=not plan.problem.transient
         )
+        events += warning_events(status.warning, restore.status.warning)
         if await self._write_status(memory.key, raw, status, events):
             return Result(requeue_after=0.0)
         delays = (plan.problem.requeue_after, max((expiry_of(restore) - observed.at).total_seconds(), 0))

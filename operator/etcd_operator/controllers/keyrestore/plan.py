@@ -12,6 +12,12 @@ from pydantic import ValidationError
 from etcd_operator.api.key_restore import KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
 from etcd_operator.controllers.keyrestore.resources import expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
+from etcd_operator.core.apiserver.controllers import (
+    advise_manual_restart,
+    describe_restart,
+    describe_survivors,
+    restart_steps,
+)
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import describe_inactivity, lifetime_of
@@ -24,8 +30,10 @@ from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Step, update_metadata
-from etcd_operator.core.undelete.request import preview_pod_name, selection_of, writer_pod_name
+from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
 
+#: No watch reports the pods of a control plane.
+_RESTART_POLL_SECONDS = 1.0
 #: A source with one of these problems cannot be corrected, because `spec.from` is immutable.
 _FINAL_SOURCE_REASONS = (
     RestoreReason.BACKUP_AMBIGUOUS,
@@ -47,7 +55,17 @@ def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
 def plan_key_restore(observed: Observation) -> KeyRestorePlan:
     """Return the plan for an unfinished restore."""
     plan = next(filter(None, (rule(observed) for rule in _RULES)), None) or _write_keys(observed)
-    return replace(plan, steps=(*observed.damage_marks, *delete_store_pod(observed.finished_search), *plan.steps))
+    steps = (*observed.damage_marks, *delete_store_pod(observed.finished_search), *plan.steps)
+    has_no_effect = plan.phase == "Failed" and current_phase(observed) != "Restoring"
+    return replace(plan, steps=steps, warning=None if has_no_effect else _warn_about_controllers(observed))
+
+
+def _warn_about_controllers(observed: Observation) -> str | None:
+    prefix = observed.preview.api_server_prefix if observed.preview else None
+    restarted_at, survivors = observed.restore.status.restarted_at, None
+    if restarted_at and current_phase(observed) == "Restoring":
+        survivors = describe_survivors(observed.controllers, restarted_at, observed.at)
+    return sentences(advise_manual_restart(observed.controllers, [prefix] if prefix else []), survivors) or None
 
 
 def current_phase(observed: Observation) -> KeyRestorePhase:
@@ -108,22 +126,17 @@ def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan
             f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "
             f"lease. You can start their clients. {_describe_previous_keys(observed)}"
         )
-    if selection_of(observed.restore).selects_objects:
-        message += (
-            " If an owner of other objects has returned, restart the kube-controller-manager of its cluster. Until"
-            " then, the garbage collector takes that owner for deleted."
-        )
     if result.skipped:
         message += " status.result.skipped lists the objects that conflict with ones created after the preview."
     if result.deleted:
         message += " status.result.deleted lists those that were deleted again at once. Check that their owners exist."
-    return replace(_progress("Completed", message), result=result)
+    return replace(_progress("Completed", sentences(message, _warn_about_controllers(observed))), result=result)
 
 
 def _check_still_confirmed(observed: Observation) -> KeyRestorePlan | None:
     """This precedes every rule that waits, because a pod can be writing meanwhile."""
     preview = observed.restore.status.preview
-    if preview is None or current_phase(observed) not in ("Snapshotting", "Restoring"):
+    if preview is None or current_phase(observed) not in ("Snapshotting", "Restarting", "Restoring"):
         return None
     if observed.restore.spec.confirm == preview.id:
         return None
@@ -216,6 +229,7 @@ def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> 
         f"The restore would create {creations} keys" + (f", and overwrite or delete {losses}." if losses else "."),
         "status.preview lists conflicts." if preview.conflicts else None,
         *preview.warnings,
+        _warn_about_controllers(observed),
         f"The log of pod {preview_pod_name(observed.restore)} lists all keys.",
         "The value of spec.confirm is not that of this preview." if confirm not in (None, preview.id) else None,
         f"To write the keys, set spec.confirm to {preview.id} before {timestamp(expiry_of(observed.restore))}.",
@@ -255,6 +269,18 @@ def _ensure_safety_snapshot(observed: Observation) -> KeyRestorePlan | None:
     return None
 
 
+def _restart_controllers(observed: Observation) -> KeyRestorePlan | None:
+    """Record the time, and then replace the controllers' pods from before it."""
+    restarted_at = observed.restore.status.restarted_at
+    steps = restart_steps(observed.controllers, restarted_at or observed.at, observed.at)
+    waiting = describe_restart(observed.controllers, restarted_at or observed.at, observed.at)
+    if current_phase(observed) == "Restoring" or not (steps or waiting):
+        return None
+    message = waiting or "Restarting the controllers."
+    problem = Problem(reason="Restarting", message=message, transient=True, requeue_after=_RESTART_POLL_SECONDS)
+    return KeyRestorePlan(phase="Restarting", problem=problem, steps=steps if restarted_at else ())
+
+
 def _write_keys(observed: Observation) -> KeyRestorePlan:
     """The finalizer stops the pod of a deleted restore. The garbage collector can be slow, or told to orphan it."""
     plan = _run_pod(observed, "Restoring", "Writing the keys.")
@@ -292,4 +318,5 @@ _RULES: tuple[Callable[[Observation], KeyRestorePlan | None], ...] = (
     _preview,
     _wait_for_confirmation,
     _ensure_safety_snapshot,
+    _restart_controllers,
 )

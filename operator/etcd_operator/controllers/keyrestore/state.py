@@ -1,15 +1,20 @@
 """The observed state of an EtcdKeyRestore, and the plan that its rules return."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
+
+from pydantic import ValidationError
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.apiserver.controllers import Controllers
 from etcd_operator.core.backup.encryption import IdentitySecret
 from etcd_operator.core.backup.metadata import KEY_SNAPSHOT_ID_CHARS, KEY_SNAPSHOT_INFIX
 from etcd_operator.core.backup.store_pod import StoreRun
+from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Plan, SetStatus
@@ -28,6 +33,7 @@ class Observation:
         remaining_pods: The pods that wrote and previewed, after the restore has ended.
         snapshot: The safety snapshot.
         schedule_recipients: The public keys that an EtcdBackupSchedule of the cluster encrypts for.
+        controllers: Those of the bindings whose keys are restored. Read once the preview has a result.
     """
 
     restore: EtcdKeyRestore
@@ -42,11 +48,21 @@ class Observation:
     identity: IdentitySecret | None = None
     snapshot: EtcdBackup | None = None
     schedule_recipients: tuple[str, ...] = ()
+    controllers: tuple[Controllers, ...] = ()
 
     @property
     def has_ended(self) -> bool:
         """Whether the restore is finished or deleted, so that only its cleanup remains."""
         return self.restore.is_finished or self.restore.metadata.deletion_timestamp is not None
+
+    @property
+    def preview(self) -> KeyRestorePreview | None:
+        """The recorded preview, or else the one that its pod has just reported."""
+        outcome = self.run.result if self.run else None
+        if self.restore.status.preview is None and isinstance(outcome, Succeeded):
+            with suppress(ValidationError):
+                return KeyRestorePreview.model_validate(outcome.result.get("preview"))
+        return self.restore.status.preview
 
     @property
     def current_cluster_id(self) -> str | None:
@@ -66,6 +82,7 @@ class KeyRestorePlan(Plan):
     phase: KeyRestorePhase
     preview: KeyRestorePreview | None = None
     result: KeyRestoreResult | None = None
+    warning: str | None = None
 
 
 def snapshot_name(restore: EtcdKeyRestore) -> str:

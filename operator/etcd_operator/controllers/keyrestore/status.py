@@ -22,11 +22,13 @@ def build_status(observed: Observation, plan: KeyRestorePlan) -> EtcdKeyRestoreS
         observed_generation=observed.restore.metadata.generation,
         phase=plan.phase,
         message=plan.problem.message,
+        warning=plan.warning,
         cluster_id=observed.requested_cluster_id,
         source=observed.source if isinstance(observed.source, RestoreSource) else previous.source,
         deleted_at=previous.deleted_at or _found_deletion(observed),
         preview=plan.preview or previous.preview,
         safety_snapshot=snapshot.metadata.name if snapshot and has_snapshot else previous.safety_snapshot,
+        restarted_at=previous.restarted_at or (observed.at if plan.phase == "Restarting" else None),
         result=plan.result,
         conditions=_conditions(observed, plan),
     )

@@ -8,7 +8,9 @@ from etcd_operator.controllers.restore.observe import is_finalized, observe
 from etcd_operator.controllers.restore.plan.rules import plan_restore
 from etcd_operator.controllers.restore.state import Observation
 from etcd_operator.controllers.restore.status import build_status, refresh_finished_status
-from etcd_operator.core.kube.conditions import transition_events
+from etcd_operator.core.apiserver.controllers import warning_events
+from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.kube.conditions import find_condition, transition_events
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.steps import MergePatch, Plan
 from etcd_operator.runtime.controller import BaseController, Key, Memory, RejectedError, Result
@@ -64,6 +66,10 @@ class EtcdRestoreController(BaseController[Memory]):
             is_degraded = any(item.type == "Degraded" and item.status == "True" for item in status.conditions)
             before = observed.restore.status.conditions
             events = transition_events(before, status.conditions, "Restored", warning=is_degraded)
+        degraded = find_condition(status.conditions, "Degraded")
+        if degraded and degraded.reason == RestoreReason.CONTROLLERS_NOT_RESTARTED:
+            previous = find_condition(observed.restore.status.conditions, "Degraded")
+            events += warning_events(degraded.message, previous.message if previous else None)
         return await self._write_status(key, observed.raw, status, events) is not None
 
 

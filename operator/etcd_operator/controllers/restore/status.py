@@ -39,6 +39,8 @@ def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreS
     else:
         phase = reason = progress.phase if progress else "Pending"
         message = _progress_message(observed, snapshot)
+        if progress and phase in FINISHED_RESTORE_PHASES:
+            message = sentences(message, progress.warning)
         is_blocked = bool(progress and progress.error)
         if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
             message = failure
@@ -76,6 +78,8 @@ def _conditions(
     ready = ConditionState("Ready", "True" if phase == "Completed" else "False", reason, message)
     restored = ConditionState("Restored", ready.status, reason, message)
     degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "No action is required.")
+    if observed.progress and (warning := observed.progress.warning):
+        degraded = ConditionState("Degraded", "False", RestoreReason.CONTROLLERS_NOT_RESTARTED, warning)
     if phase == "Failed" or (is_blocked and phase != "Skipped"):
         degraded = ConditionState("Degraded", "True", reason, message)
     states = (restored, degraded, ready)

@@ -37,6 +37,7 @@ class Reason(StrEnum):
     LEASE_NOT_RENEWED = "LeaseNotRenewed"
     OVERRIDES_SET = "OverridesSet"
     REQUEST_REJECTED = "RequestRejected"
+    CONTROLLERS_NOT_FOUND = "ControllersNotFound"
 
     # Another object or writer conflicts with the binding.
     TARGET_CONFLICT = "TargetConflict"

@@ -73,6 +73,7 @@ class RestoreReason(StrEnum):
     CLUSTER_DELETED = "ClusterDeleted"
     EXPIRED = "Expired"
     SUPERSEDED = "Superseded"
+    CONTROLLERS_NOT_RESTARTED = "ControllersNotRestarted"
     # The EtcdRestore was recreated after its request had ended.
     ALREADY_FINISHED = "AlreadyFinished"
 

@@ -21,9 +21,11 @@ _MAX_TEXTS = 50
 
 
 def preview_fields(comparison: Comparison, changes: Changes) -> dict[str, Any]:
-    """Return the lists of `api.key_restore.KeyRestorePreview`."""
+    """Return the fields of `api.key_restore.KeyRestorePreview` that describe the keys."""
     skipped = ((comparison.describe(key), obstacle) for key, obstacle in changes.obstacles.items())
+    location = next(filter(None, map(comparison.layout.locate, comparison.selected)), None)
     return {
+        "apiServerPrefix": printable(location.prefix[:-1]) if location else None,
         "resources": _limit_counts(changes.count_by_resource(comparison)),
         "objects": limit_texts([comparison.describe(change.key) for change in changes.writes]),
         "conflicts": limit_texts([*changes.conflicts, *_group_by_obstacle(skipped, limit=2)]),

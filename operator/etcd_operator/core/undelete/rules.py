@@ -88,13 +88,6 @@ def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate], skippe
         yield "Objects that were deleted on purpose since the backup return too. Check the list for revoked access."
     if any(candidate.is_custom for candidate in returning.values()):
         yield "What the controllers of custom resources do with old objects is unknown. They may repeat or undo work."
-    if returning:
-        # Any object can be an owner. Its dependents may be encrypted, or newer than the backup.
-        # Nothing but a restart removes a UID from the garbage collector's cache of absent owners.
-        yield (
-            "Until you restart kube-controller-manager, it can delete live objects of a restored owner, including "
-            "claims and their data, if they lose their other owners."
-        )
 
 
 # --- The whole request

@@ -19,6 +19,7 @@ from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import DEFRAGMENT, RESTART, ROTATE_CLIENT, ROTATE_PEER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
+from model.simulator.product.controller_manager import SELECTOR
 from model.simulator.product.promises import PUBLIC_PREFIX, READER, WRITER, require
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, STORE, ClientCA, overrides_for
@@ -343,7 +344,7 @@ def bind_tenant(scene: Scene) -> None:
     fields: Manifest = {"allowDifferentData": is_first_switch, "allowSharedPrefix": scene.chance(0.3)}
     if scene.world.store.get("EtcdCluster", NEIGHBORS[scene.cluster]) and scene.chance(0.7):
         fields["overrides"] = overrides_for(scene.cluster)
-    user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, **fields)
+    user.bind(tenant, scene.cluster, endpoints=endpoints, prefix=prefix, controllerSelector=SELECTOR, **fields)
 
 
 def _have_neighbor_and_tenant(scene: Scene) -> None:

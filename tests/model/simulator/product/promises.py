@@ -18,7 +18,7 @@ from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_sched
 from etcd_operator.core.continuous.protocol import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.continuous.segments import Recording, segment_folder
 from etcd_operator.core.continuous.windows import Base, find_windows
-from etcd_operator.core.etcd.model import GuardedWrite
+from etcd_operator.core.etcd.model import GuardedWrite, hex_id
 from etcd_operator.core.keyspace.protocol import KeyRestoreTask
 from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.names import DIRECTORY_ID_ANNOTATION, LOGIN_DIGEST, Manifest, proxy_selector
@@ -28,6 +28,7 @@ from model.simulator.auth import common_name
 from model.simulator.etcd import Data, Process, Volume
 from model.simulator.product.api_servers import ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
+from model.simulator.product.controller_manager import SELECTOR
 from model.simulator.product.downloads import Selection
 from model.simulator.product.selections import SelectionCheck, candidates_in
 from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
@@ -81,6 +82,8 @@ class Promises:
         self._target_times: defaultdict[tuple[str, int], set[datetime]] = defaultdict(set)
         #: By tenant, the data that its API server last used.
         self._last_used: dict[str, Data] = {}
+        #: By the pod of a controller manager, the UIDs of its binding and EtcdCluster, and the data that it has seen.
+        self._watched: dict[str, tuple[tuple[str, str], list[int]]] = {}
         world.observers.append(self._check_true_state)
         world.queue.on_reconciled = self._check_status
         world.store.on_delete = self._check_deleted_claim
@@ -103,6 +106,27 @@ class Promises:
             for instance in api_server.instances.values():
                 self._check_api_server(api_server, instance)
         self._check_one_writable_copy()
+        for tenant in TENANTS:
+            self._check_controllers(tenant)
+
+    def _check_controllers(self, tenant: str) -> None:
+        """Promise 8: a selected controller never sees the data from both sides of a restore or a recovery."""
+        store, manager = self._world.store, self._world.controller_managers[tenant]
+        binding = KubeObject(store.get("ApiServerBinding", tenant) or {})
+        cluster = store.get("EtcdCluster", binding.spec.get("clusterRef", {}).get("name", ""))
+        is_selected = binding.spec.get("controllerSelector") == SELECTOR and binding.status.get("phase") == "Bound"
+        if not cluster or tenant not in cluster["spec"]["bindingNamespaces"] or manager.is_node_down:
+            self._watched = {pod: entry for pod, entry in self._watched.items() if pod not in manager.seen}
+            return
+        uids = (binding.uid, cluster["metadata"]["uid"])
+        for pod, seen in manager.seen.items():
+            watched_uids, seen_before = self._watched.get(pod, (None, []))
+            if watched_uids == uids:
+                old_etcd = self._world.api_servers[tenant].old_etcd
+                new = set(seen) - {*seen_before, old_etcd.data.cluster_id if old_etcd else 0}
+                require(8, not new, f"{pod} sees restored data with its old caches")
+            elif is_selected and seen and hex_id(seen[-1]) == binding.status["clusterID"]:
+                self._watched[pod] = (uids, list(seen))
 
     # --- Promise 1: acknowledged data stays reachable
 

@@ -21,6 +21,7 @@ from model.simulator.operator import Operator
 from model.simulator.product.api_servers import ApiServer
 from model.simulator.product.backup_store import ObjectStore
 from model.simulator.product.continuous import Recorders
+from model.simulator.product.controller_manager import ControllerManager
 from model.simulator.product.downloads import Downloads
 from model.simulator.product.jobs import Jobs
 from model.simulator.product.key_restores import KeyRestores
@@ -98,6 +99,9 @@ class ProductWorld:
         self.issuers: dict[str, Issuer] = {}
         self.api_servers = {
             tenant: ApiServer(tenant, self.kubernetes, f"10.{number}.0.1") for number, tenant in enumerate(TENANTS, 1)
+        }
+        self.controller_managers = {
+            tenant: ControllerManager(api_server, self.store) for tenant, api_server in self.api_servers.items()
         }
         self.operator = Operator(self.store, self.etcd, self._clock, self._run_kubernetes)
         self.operator.new_etcd_client = partial(ClientWithSource, self.source)
@@ -179,6 +183,8 @@ class ProductWorld:
         answer_requests(self.store, self.issuers)
         for api_server in self.api_servers.values():
             api_server.run()
+        for controller_manager in self.controller_managers.values():
+            controller_manager.run()
         for observer in self.observers:
             observer()
         self.recorders.run()

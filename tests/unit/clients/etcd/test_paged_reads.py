@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.clients.etcd.keyspace import read_pages
+from etcd_operator.clients.etcd.keyspace import find_api_server_prefixes, read_pages
 from etcd_operator.core.etcd.model import Endpoint, KeyValue, Page
 
 KEYS = [bytes(key) for length in range(1, 5) for key in product(b"\0\1a\xfe\xff", repeat=length)]
@@ -55,3 +55,12 @@ async def test_etcd_counts_at_most_fifty_keys_for_each_key(pattern: str) -> None
     )
     assert await etcd.read(b"\0", b"\0", max_keys=8) == etcd.keys
     assert etcd.counted / len(etcd.keys) <= 50
+
+
+@pytest.mark.parametrize("prefixes", [(), ("/registry",), ("/app-a", "/tenants/a", "/tenants/b", "/zone")])
+def test_api_servers_are_found_among_other_keys(prefixes: tuple[str, ...]) -> None:
+    objects = [f"kinds{number}/default/a" for number in range(100)] + ["namespaces/kube-system"]
+    keys = [f"{prefix}/{name}" for prefix in prefixes for name in objects]
+    keys += ["plain", "/a", "/app/namespaces/default", *(f"/app/sessions/{number}" for number in range(1000))]
+    etcd = cast(EtcdClient, CountingEtcd(map(str.encode, keys)))
+    assert asyncio.run(find_api_server_prefixes(etcd, Endpoint(address="etcd:2379"))) == prefixes

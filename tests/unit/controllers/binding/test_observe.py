@@ -3,7 +3,7 @@
 import pytest
 
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
-from etcd_operator.controllers.binding.observe.observer import selector_query
+from etcd_operator.clients.kube.lists import selector_query
 from etcd_operator.core.apiserver.task import tls_identity
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 

@@ -257,9 +257,8 @@ def test_preview_warns_of_workloads_without_their_network_policy() -> None:
     assert "NetworkPolicy" in undelete(SHOP, NEW_SHOP, BACKUP | {"networkpolicies/shop/x": stored("x")}).warnings[0]
 
 
-def test_preview_warns_of_the_garbage_collector_because_any_object_can_be_an_owner() -> None:
-    (warning,) = undelete(named("cm/settings"), without("configmaps/shop/settings")).warnings
-    assert "restart kube-controller-manager" in warning
+def test_preview_of_a_named_object_has_no_warning() -> None:
+    assert not undelete(named("cm/settings"), without("configmaps/shop/settings")).warnings
 
 
 # --- Volumes
@@ -394,7 +393,7 @@ def test_large_preview_fits_into_the_status_and_is_complete_in_the_log() -> None
     backup |= {f"novelties{number}/shop/x": stored(f"n{number}") for number in range(300)}
     backup |= {"networkpolicies/shop/x": stored("x")}
     comparison, changes = compare(SHOP, NEW_SHOP, backup), undelete(SHOP, NEW_SHOP, backup)
-    assert len(changes.warnings) == 4
+    assert len(changes.warnings) == 3
     preview = {"id": "0" * 12, "revision": 10**14, **preview_fields(comparison, changes)}
     assert len(Succeeded({"preview": preview, "refusal": limit_refusal("ä" * 900)}).to_json().encode()) < 4096
     objects, conflicts = parse_preview_log("\n".join(preview_log(comparison, changes)))

@@ -86,6 +86,15 @@ spec:
                   message: 'must name another EtcdCluster than spec.clusterRef: remove the entry to store Events
                     there'
                   rule: '!has(self.overrides) || self.overrides.all(entry, entry.clusterRef.name != self.clusterRef.name)'
+                - fieldPath: .controllerSelector
+                  message: 'may be set only with a deployment or statefulSet target: restart other controllers yourself'
+                  rule: '!has(self.controllerSelector) || has(self.target.deployment) || has(self.target.statefulSet)'
+                - fieldPath: .controllerSelector
+                  message: 'must specify matchLabels or matchExpressions: an empty selector would restart every
+                    pod in the namespace'
+                  rule: '!has(self.controllerSelector) || has(self.controllerSelector.matchLabels) && size(self.controllerSelector.matchLabels)
+                    > 0 || has(self.controllerSelector.matchExpressions) && size(self.controllerSelector.matchExpressions)
+                    > 0'
               properties:
                 clusterRef:
                   description: EtcdCluster that the API server uses. Immutable.
@@ -278,6 +287,61 @@ spec:
                       type: object
                       maxProperties: 0
                       x-kubernetes-preserve-unknown-fields: true
+                controllerSelector:
+                  description: |-
+                    Selects the pods of kube-controller-manager, kube-scheduler and other controllers in the binding's namespace.
+
+                    The operator restarts them whenever it restores this API server's data. Otherwise, the garbage collector can delete the restored objects. It never selects the pods of an EtcdCluster or a Job, or pods that have no workload.
+                  type: object
+                  properties:
+                    matchLabels:
+                      description: Label keys and values that must all match.
+                      type: object
+                      maxProperties: 16
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                        pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
+                    matchExpressions:
+                      description: Label selector requirements that must all match.
+                      type: array
+                      maxItems: 16
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: A label selector requirement.
+                        type: object
+                        required:
+                          - key
+                          - operator
+                        x-kubernetes-validations:
+                          - fieldPath: .values
+                            message: is required for In and NotIn, and must be empty for Exists and DoesNotExist
+                            rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) >
+                              0)
+                        properties:
+                          key:
+                            description: Label key that the requirement applies to.
+                            type: string
+                            minLength: 1
+                            maxLength: 316
+                            pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
+                          operator:
+                            description: 'Relationship between the key and the values: In, NotIn, Exists or DoesNotExist.'
+                            type: string
+                            enum:
+                              - In
+                              - NotIn
+                              - Exists
+                              - DoesNotExist
+                          values:
+                            description: Label values. Required for In and NotIn. Must be empty for Exists and DoesNotExist.
+                            type: array
+                            maxItems: 32
+                            x-kubernetes-list-type: atomic
+                            items:
+                              type: string
+                              maxLength: 63
+                              pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                 helpers:
                   description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
                     The pod runs as root in the target cluster, so it inherits nothing from the EtcdCluster.
@@ -504,6 +568,14 @@ spec:
                         type: string
                         format: date-time
                         maxLength: 64
+                controllerPods:
+                  description: Names of the pods that spec.controllerSelector selects.
+                  type: array
+                  maxItems: 32
+                  x-kubernetes-list-type: atomic
+                  items:
+                    type: string
+                    maxLength: 512
                 strayWrites:
                   description: Present if the API server ran on another etcd after it was bound. The binding is
                     not ready until you acknowledge the incident.

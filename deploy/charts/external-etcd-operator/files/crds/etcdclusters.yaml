@@ -4111,6 +4111,11 @@ spec:
                         the phase is Failed.
                       type: string
                       maxLength: 4096
+                    warning:
+                      description: The controllers of Kubernetes control planes that you must restart yourself,
+                        and the commands for that.
+                      type: string
+                      maxLength: 4096
                     clusterID:
                       description: etcd cluster ID of the restored cluster. Set after the members switch to the
                         restored data.

@@ -623,18 +623,24 @@ spec:
                   description: |-
                     Phase of the restore. Keys are written only in the phase Restoring.
 
-                    Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see spec.confirm. Snapshotting: the current data is being backed up. Completed, Failed: the restore has ended.
+                    Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see spec.confirm. Snapshotting: the current data is being backed up. Restarting: the pods in the binding's spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.
                   type: string
                   enum:
                     - Pending
                     - Previewing
                     - AwaitingConfirmation
                     - Snapshotting
+                    - Restarting
                     - Restoring
                     - Completed
                     - Failed
                 message:
                   description: Human-readable details of the phase, including any action to take.
+                  type: string
+                  maxLength: 4096
+                warning:
+                  description: The controllers of a Kubernetes control plane that you must restart yourself, and
+                    the commands for that.
                   type: string
                   maxLength: 4096
                 clusterID:
@@ -1053,6 +1059,10 @@ spec:
                     revision:
                       description: Revision of the cluster with which the backup was compared.
                       type: integer
+                    apiServerPrefix:
+                      description: Key prefix of the API server, if the keys are Kubernetes objects.
+                      type: string
+                      maxLength: 512
                     resources:
                       description: The changes by resource.
                       type: array
@@ -1112,6 +1122,12 @@ spec:
                     delete it.
                   type: string
                   maxLength: 512
+                restartedAt:
+                  description: When the phase Restarting began. The controllers' pods from before that time are
+                    replaced.
+                  type: string
+                  format: date-time
+                  maxLength: 64
                 result:
                   description: What was written. Present in the phase Completed.
                   type: object

@@ -56,6 +56,7 @@
   resources: [etcdclusters/finalizers]
   verbs: [update]
 # create: run helper pods for quorum recovery, restores, migrations and cleanup, and validate member pods in a dry run.
+# delete: also used to restart the pods in an ApiServerBinding's spec.controllerSelector.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, create, patch, delete]

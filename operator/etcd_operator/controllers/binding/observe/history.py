@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 
 from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.lists import selector_query
 from etcd_operator.clients.kube.resources import CONTROLLERREVISIONS, REPLICASETS
-from etcd_operator.controllers.binding.observe.observer import selector_query
 from etcd_operator.controllers.binding.state.observation import Observation, TemplateRevision
 from etcd_operator.controllers.binding.state.storage_location import other_location
 from etcd_operator.core.kube.views import KubeObject, Pod

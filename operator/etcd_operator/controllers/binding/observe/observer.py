@@ -12,8 +12,9 @@ from etcd_operator.clients.etcd import keyspace
 from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.clients.kube.bindings import ListedBindings, find_bindings
 from etcd_operator.clients.kube.cache import Reader
+from etcd_operator.clients.kube.controllers import list_controller_pods
 from etcd_operator.clients.kube.errors import Forbidden, NotFound, TooLarge
-from etcd_operator.clients.kube.lists import UNFINISHED_PODS
+from etcd_operator.clients.kube.lists import UNFINISHED_PODS, selector_query
 from etcd_operator.clients.kube.resources import (
     BY_KIND,
     CONFIGMAPS,
@@ -66,7 +67,8 @@ class Observer:
         reader = self._context.kube if refresh else self._context.cache
         binding = ApiServerBinding.model_validate(raw)
         workload, pods = await self._read_workload(binding)
-        base = Observation(binding=binding, raw=raw, at=now, workload=workload, pods=pods)
+        controllers = await list_controller_pods(self._context.kube, KubeObject(raw))
+        base = Observation(binding=binding, raw=raw, at=now, workload=workload, pods=pods, controller_pods=controllers)
         if binding.spec.target.kubeadm:
             base = await self._with_control_plane(base)
         if binding.metadata.deletion_timestamp and binding.migration is None:
@@ -288,16 +290,3 @@ def _without_released_clusters(observed: Observation) -> Observation:
 
 class _UnreadableFileError(Exception):
     """A file of the API server's current etcd client certificate cannot be read."""
-
-
-def selector_query(selector: Manifest) -> str:
-    """Convert a LabelSelector to query syntax (k8s.io/apimachinery, meta/v1/helpers.go)."""
-    terms = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
-    for expression in selector.get("matchExpressions") or ():
-        key, values = expression["key"], ",".join(expression.get("values") or ())
-        terms.append(
-            {"In": f"{key} in ({values})", "NotIn": f"{key} notin ({values})", "Exists": key}.get(
-                expression["operator"], f"!{key}"
-            )
-        )
-    return ",".join(terms)

@@ -232,6 +232,8 @@ class Observation:
     workload: Workload | None
     #: Pending and running API server pods. Includes terminating pods, which can still write.
     pods: tuple[Pod, ...]
+    #: The pods that `spec.controllerSelector` selects.
+    controller_pods: tuple[Pod, ...] = ()
     leases: LeaseEvidence = LeaseEvidence()
     #: The workload's revisions, oldest first.
     revisions: tuple[TemplateRevision, ...] = ()
@@ -312,6 +314,12 @@ class Observation:
         # Until the record has followed the accepted data, it lists no pod.
         is_accepted = cluster.status.bootstrap is not None and is_other_data_accepted(cluster)
         return is_accepted and not served.is_ancestor_of(cluster_lineage(cluster.status))
+
+    @property
+    def lacks_controllers(self) -> bool:
+        """Whether `spec.controllerSelector` selects nothing, although the API server should run."""
+        should_run = self.workload is not None and self.workload.replicas > 0
+        return should_run and self.binding.spec.controller_selector is not None and not self.controller_pods
 
     @property
     def container_name(self) -> str:

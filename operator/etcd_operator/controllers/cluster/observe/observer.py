@@ -10,6 +10,7 @@ from dataclasses import replace
 
 import structlog
 
+from etcd_operator.clients.etcd.keyspace import find_api_server_prefixes
 from etcd_operator.clients.kube.bindings import ListedBindings
 from etcd_operator.clients.kube.errors import KubeError
 from etcd_operator.controllers.cluster.observe import bindings
@@ -142,6 +143,8 @@ class Observer:
             is_backup_running=await is_backup_running(self._cache, inventory.names),
             initial_data=initial_data,
             staging_progress=await self._restores.read_staging_progress(inventory.objects),
+            controllers=await self._restores.read_controllers(inventory, refresh=refresh),
+            api_server_prefixes=await self._read_api_server_prefixes(inventory, responses),
             fresh_id=self._new_id(),
             fresh_login=Login(f"stats-{secrets.token_hex(4)}", secrets.token_urlsafe(18)),
         )
@@ -171,6 +174,13 @@ class Observer:
         except EtcdError as error:
             return replace(observed, hashes=None, hash_denial=error)
         return replace(observed, hashes=hashes, restored_keys=restored_keys)
+
+    async def _read_api_server_prefixes(self, inventory: Inventory, responses: Responses) -> tuple[str, ...]:
+        source = inventory.cluster.spec.recovery.force_from or ""
+        answer = responses.answers.get(source)
+        if inventory.cluster.status.quorum_lost is None or answer is None or answer.status is None:
+            return ()
+        return await find_api_server_prefixes(self._etcd, self.endpoints(inventory)[source])
 
     async def _read_placements(self, inventory: Inventory, *, refresh: bool) -> Mapping[str, Placement]:
         """Read the state of the nodes on which unhealthy members and their volumes are located.

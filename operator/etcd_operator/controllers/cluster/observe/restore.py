@@ -7,17 +7,21 @@ from datetime import datetime
 
 from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.clients.etcd.keyspace import find_api_server_prefixes
 from etcd_operator.clients.etcd.probe import fetch_key_hashes
+from etcd_operator.clients.kube.controllers import find_controllers, with_pods
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
     find_selection_pod,
     read_identity,
     resolve_source,
 )
+from etcd_operator.controllers.cluster.observe.objects import Inventory
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import stages_of
 from etcd_operator.controllers.cluster.resources.records import ClusterRecord, LastRestore
 from etcd_operator.controllers.cluster.state.observation import InitialData, Objects, RestoredKeys
 from etcd_operator.controllers.cluster.state.records.cluster import read_cluster_record
+from etcd_operator.core.apiserver.controllers import Controllers
 from etcd_operator.core.backup.damage import staging_failure
 from etcd_operator.core.backup.encryption import identity_problem
 from etcd_operator.core.backup.restorable import request_for
@@ -73,6 +77,7 @@ class RestoreObserver:
         self._etcd = context.etcd
         self._store_runs = context.store_runs
         self._progress = context.progress
+        self._watch_namespaces = context.settings.watch_namespaces
         #: By cluster, the member IDs of the last hash comparison, and its task.
         self._comparisons: dict[tuple[str, str], tuple[set[int], asyncio.Task[RestoredKeys]]] = {}
 
@@ -99,6 +104,15 @@ class RestoreObserver:
         staging = [(pod, stages) for pod in pods if (stages := stages_of(pod))][:_MAX_STAGING_PODS]
         results = await asyncio.gather(*(self._progress.measure(stages, pod) for pod, stages in staging))
         return {pod.name: progress for (pod, _), progress in zip(staging, results, strict=True) if progress}
+
+    async def read_controllers(self, inventory: Inventory, *, refresh: bool) -> tuple[Controllers, ...]:
+        """Return `Observation.controllers`. Raises `KubeError`."""
+        sections = (section for record in _cluster_records(inventory.objects) for section in record.operations.values())
+        phases = {getattr(section, "phase", None) for section in sections} - {None, "Completed", "Failed"}
+        if not phases and not inventory.cluster.spec.recovery.force_from:
+            return ()
+        groups = await find_controllers(self._cache, self._watch_namespaces, inventory.raw, refresh=refresh)
+        return await with_pods(self._kube, groups) if phases - {"Staging"} else groups
 
     async def read_restored_keys(
         self,
@@ -166,9 +180,13 @@ class RestoreObserver:
             # etcdutl marked the restored revision as compacted, so the compact revision equals the restored revision.
             revisions = {name: key_hash.compact_revision for name, key_hash in hashes.items()}
         try:
-            return RestoredKeys(hashes=hashes, count=await self._count_keys(endpoints, revisions))
+            count = await self._count_keys(endpoints, revisions)
         except EtcdError:
             return RestoredKeys(hashes={}, count=None)  # The next reconcile repeats the comparison.
+        if restored.migration_fences:
+            return RestoredKeys(hashes=hashes, count=count)
+        prefixes = await find_api_server_prefixes(self._etcd, next(iter(endpoints.values())))
+        return RestoredKeys(hashes=hashes, count=count, api_server_prefixes=prefixes)
 
     async def _count_keys(self, endpoints: Mapping[str, Endpoint], revisions: Mapping[str, int]) -> int | None:
         """Count the keys at the restored revision, which `revisions` gives for each member.

@@ -31,6 +31,7 @@ from etcd_operator.controllers.cluster.operations.recovery import force_new_clus
 from etcd_operator.controllers.cluster.operations.recovery.operation import RECOVERY
 from etcd_operator.controllers.cluster.operations.restore import (
     bootstrap_marker,
+    controllers,
     cutover,
     initial_data,
     pod_cleanup,
@@ -170,6 +171,9 @@ RULES = (
     # A rejected NetworkPolicy must not keep a restored cluster down. The Services still keep clients out.
     Rule(control.close_client_ports),
     Rule(hibernation.resume, Trait.WHILE_HIBERNATED, blocks={Trait.ANY}),
+    # A tenant that rejects the deletion of its pods must not keep the cluster down.
+    Rule(controllers.restart_controllers, Trait.USES_DATA_RECORDS),
+    Rule(controllers.wait_for_controllers, Trait.USES_DATA_RECORDS),
     Rule(
         cutover.cut_over_to_restored_data, Trait.USES_DATA_RECORDS, blocks={Trait.ANY}, operation=OperationName.RESTORE
     ),

@@ -253,6 +253,7 @@ class LastRestore:
         keys: The expected number of keys, apart from changes between those two revisions.
         problem: Why verification failed. For a rollback that did not fail, a message that names the members whose data
             was unreadable.
+        warning: From the verification on, what the user must do about controllers that were not restarted.
     """
 
     id: str
@@ -270,6 +271,7 @@ class LastRestore:
     latest_revision: int = 0
     keys: int | None = None
     problem: str = ""
+    warning: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

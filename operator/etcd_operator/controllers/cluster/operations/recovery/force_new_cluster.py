@@ -59,11 +59,13 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_pod, is_serving
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.records.volumes import MEMBER_ACTIVE, MEMBER_REMOVED, volume_record
+from etcd_operator.core.apiserver.controllers import advise_manual_restart
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import has_finished
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod, annotations_of
+from etcd_operator.core.problem import sentences
 
 
 def recover_quorum(state: ClusterState) -> Plan | None:
@@ -136,7 +138,8 @@ def begin_recovery(state: ClusterState) -> Plan | None:
     )
     impact = describe_expected_loss(state, source)
     reason = f"Stopping all members to recover quorum from {source}, as requested in {FORCE_FROM_FIELD}. {impact}"
-    plan = record_applied_state(replace(state.applied, recovery=recovery), reason)
+    advice = advise_manual_restart(state.observed.controllers, state.observed.api_server_prefixes)
+    plan = record_applied_state(replace(state.applied, recovery=recovery), sentences(reason, advice))
     return with_checks(state, plan, _admission_checks(state, recovery))
 
 

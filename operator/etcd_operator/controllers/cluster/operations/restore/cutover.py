@@ -16,6 +16,7 @@ from etcd_operator.controllers.cluster.operations.common.shutdown import (
     shutdown_blocker,
 )
 from etcd_operator.controllers.cluster.operations.common.steps import CheckApply, Delete, Plan, Step
+from etcd_operator.controllers.cluster.operations.restore.controllers import warn_about_controllers
 from etcd_operator.controllers.cluster.operations.restore.request import (
     consent_problem,
     fence_problem,
@@ -260,7 +261,7 @@ def verify_restored_data(state: ClusterState) -> Plan | None:
         return Plan(waiting="Disarming the fence in the restored data. It is an alarm that blocks writes.")
     if has_restored_alarms(state):
         return Plan(waiting="Disarming the alarms that came with the restored data.")
-    restored = replace(restored, stale_fences=())
+    restored = replace(restored, stale_fences=(), warning=warn_about_controllers(state))
     if problem := _key_hash_problem(state):
         return Plan(waiting=f"Verifying the restored data. {problem}")
     key_report, now = state.observed.restored_keys, timestamp(state.observed.at)

@@ -9,6 +9,7 @@ from etcd_operator.controllers.cluster.operations.common.operation import Operat
 from etcd_operator.controllers.cluster.operations.gates import OperationName
 from etcd_operator.controllers.cluster.operations.restore.progress import describe_unexpected_data
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.core.apiserver.controllers import warning_events
 from etcd_operator.core.kube.conditions import Event
 
 
@@ -22,6 +23,7 @@ def _events(before: EtcdClusterStatus, after: EtcdClusterStatus) -> Iterator[Eve
     restore, previous = after.restore, before.restore
     if restore is None or restore.id != BOOTSTRAP_REQUEST_ID:
         return
+    yield from warning_events(restore.warning, previous.warning if previous else None)
     if previous and (previous.id, previous.phase) == (restore.id, restore.phase):
         return
     if restore.phase == "Completed":

@@ -6,6 +6,7 @@ from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID, RESTORE_ABAN
 from etcd_operator.api.restore import RestoreSource, restore_name_of
 from etcd_operator.controllers.cluster.operations.common.shutdown import pods_using_member_volumes, shutdown_blocker
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
+from etcd_operator.controllers.cluster.operations.restore.controllers import warn_about_controllers
 from etcd_operator.controllers.cluster.operations.restore.relay import describe_relay_problem
 from etcd_operator.controllers.cluster.operations.restore.request import (
     ABANDONED_MESSAGE,
@@ -247,7 +248,7 @@ def _progress_before_cutover(state: ClusterState, restore: PendingRestore) -> Re
         if problem is None and all(volume.done for volume in volumes):
             problem = describe_unconfirmed_condition(state, restore)
     result = _build_progress(state, restore.id, phase, message)
-    return result.model_copy(update={"error": problem})
+    return result.model_copy(update={"error": problem, "warning": warn_about_controllers(state) or None})
 
 
 def _describe_data(restore: PendingRestore | LastRestore) -> str:
@@ -275,8 +276,13 @@ def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> Resto
             result = _build_progress(state, restored.id, "Failed", message)
         case _:
             result = _build_progress(state, restored.id, "Starting", _starting_message(state, restored))
-    rollback = restored.rollback or None
-    update = {"cluster_id": state.applied.cluster_id, "revision": restored.revision, "rollback": rollback}
+    warning = warn_about_controllers(state) if restored.phase in ("Switching", "Starting") else restored.warning
+    update = {
+        "cluster_id": state.applied.cluster_id,
+        "revision": restored.revision,
+        "rollback": restored.rollback or None,
+        "warning": warning or None,
+    }
     return result.model_copy(update=update)
 
 
