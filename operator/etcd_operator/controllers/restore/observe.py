@@ -1,6 +1,5 @@
 """Reads an EtcdRestore and its dependencies from Kubernetes. Never contacts etcd or a backup store."""
 
-from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -8,10 +7,11 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES, PODS
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, ETCDRESTORES
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
     find_schedules,
+    find_selection_pod,
     read_identity,
     resolve_restore_source,
 )
@@ -24,9 +24,7 @@ from etcd_operator.controllers.restore.state import (
 )
 from etcd_operator.core.backup.damage import staging_failure
 from etcd_operator.core.backup.reasons import RestoreReason
-from etcd_operator.core.helper.pod import Purpose, purpose_labels
 from etcd_operator.core.kube.names import RESTORE_FINALIZER, Manifest
-from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
 
 _UNSELECTED = Problem(reason=RestoreReason.WAITING_FOR_BACKUP, message="No backup is selected yet.", transient=True)
@@ -50,17 +48,9 @@ async def observe(kube: Kube, runs: StoreRunReader, raw: Manifest, now: datetime
         return None
     observed = Observation(restore=restore, raw=raw, at=now, cluster=None, source=restore.status.source or _UNSELECTED)
     observed = await _with_dependencies(kube, runs, observed)
-    needed = observed.search.task.name if observed.search else ""
-    obsolete_pods = tuple(pod for pod in await _list_own_pods(kube, restore) if pod.name != needed)
-    return replace(observed, obsolete_pods=obsolete_pods)
-
-
-async def _list_own_pods(kube: Kube, restore: EtcdRestore) -> Sequence[Pod]:
-    def if_owned(manifest: Manifest) -> Pod | None:
-        pod = Pod(manifest)
-        return pod if any(owner.get("uid") == restore.metadata.uid for owner in pod.owners) else None
-
-    return await kube.scan(PODS, restore.metadata.namespace, if_owned, labels=purpose_labels(Purpose.STORE))
+    if observed.search:
+        return observed
+    return replace(observed, finished_search=await find_selection_pod(kube, restore, restore.spec.from_))
 
 
 async def _with_dependencies(kube: Kube, runs: StoreRunReader, observed: Observation) -> Observation:

@@ -41,8 +41,8 @@ class Observation:
     source: RestoreSource | Problem
     #: The pod that selects the data, until its result is recorded.
     search: StoreRun | None = None
-    #: Such pods that are no longer needed.
-    obsolete_pods: tuple[Pod, ...] = ()
+    #: The same pod afterward.
+    finished_search: Pod | None = None
     #: The safety snapshot, which is a backup of the data that the restore replaces.
     snapshot: EtcdBackup | None = None
     #: For a rollback that has not started or has failed, the cluster's completed EtcdBackups, newest first.

@@ -34,7 +34,7 @@ Rule = Callable[[Observation], Outcome]
 def plan_restore(observed: Observation) -> Plan:
     """Return the next steps, or the problem that blocks them."""
     plan = _plan_end(observed) if observed.has_ended else _apply_rules(observed)
-    deletions = (step for pod in observed.obsolete_pods for step in delete_store_pod(pod))
+    deletions = delete_store_pod(observed.finished_search)
     # The backup is marked first, because a restore is not evaluated again after it reports its failure.
     return replace(plan, steps=(*observed.damage_marks, *deletions, *plan.steps))
 
