@@ -158,6 +158,14 @@ def _check_not_terminating(state: Undelete, candidate: Candidate) -> str | None:
     return None
 
 
+def _check_dependents_are_gone(state: Undelete, candidate: Candidate) -> str | None:
+    """Even a restarted garbage collector caches the missing owner of such an object as deleted."""
+    key = state.terminating_by_owner_uid.get(candidate.stored.uid) if candidate.stored else None
+    if key is None:
+        return None
+    return f"its dependent {state.comparison.describe(key)} is still being deleted. {_advise_waiting(state)}"
+
+
 def _check_decision(state: Undelete, candidate: Candidate) -> str | None:
     decision, stored = decision_for(candidate.resource), candidate.stored
     if decision.returns is Returns.NEVER:
@@ -234,6 +242,7 @@ def _adopts(workload: StoredObject, other: StoredObject) -> bool:
 _OBJECT_CHECKS = (
     _check_generated,
     _check_not_terminating,
+    _check_dependents_are_gone,
     volumes.check_disk,
     _check_addresses,
     _check_hosts,

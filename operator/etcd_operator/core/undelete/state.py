@@ -107,6 +107,11 @@ class Undelete:
         ]
 
     @cached_property
+    def terminating_by_owner_uid(self) -> Mapping[str, bytes]:
+        live = ((key, facts.stored) for key, facts in self.comparison.live.items() if facts.is_terminating)
+        return {uid: key for key, stored in live if stored for uid in stored.owner_uids}
+
+    @cached_property
     def service_by_address(self) -> Mapping[str, bytes]:
         live = self.comparison.live.items()
         return {address: key for key, facts in live if facts.stored for address in facts.stored.addresses}

@@ -105,6 +105,12 @@ def test_container_that_was_never_deleted_only_lists_what_it_lacks(selection: Se
     assert "has not been deleted since the backup. These objects are missing: widgets.example.com shop/a." in refusal
 
 
+def test_owner_waits_until_its_deleted_pod_is_gone() -> None:
+    live = without(*DEPLOYMENT) | {"pods/shop/web": stored("pod", owner="set", deletionTimestamp=TIME)}
+    changes = undelete(named("deployment/web"), live)
+    assert "pods shop/web is still being deleted" in obstacle(changes, "replicasets/shop/web")
+
+
 def test_namespace_that_was_created_again_counts_as_deleted() -> None:
     changes = undelete(SHOP, NEW_SHOP)
     assert (created(changes), changes.refusal) == (IN_SHOP - {"pods/shop/web", "namespaces/shop"}, "")
