@@ -12,7 +12,7 @@ from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.source import Source
 from etcd_operator.api.units import Quantity
-from etcd_operator.core.backup.lineage import cluster_lineage
+from etcd_operator.core.backup.lineage import cluster_lineage, cluster_timeline_id
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.catalog.selection import Point
 from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
@@ -51,7 +51,7 @@ def of_acceptance(cluster: EtcdCluster, template: EtcdBackupSchedule | EtcdBacku
     """`template` has the store that receives the acceptance."""
     held = template.status.held_backups if isinstance(template, EtcdBackupSchedule) else None
     return [
-        f"The present data (cluster ID {cluster.status.cluster_id}) takes the place of all that "
+        f"The present data (cluster ID {cluster_timeline_id(cluster.status)}) takes the place of all that "
         f"{store_url(template.spec.store)} has of this cluster.",
         *(f"This gives up {item.name} (cluster ID {item.cluster_id}, keys: {item.keys})." for item in held or ()),
         "A rebuild uses the present data without asking, and earlier backups can expire. This cannot be undone.",

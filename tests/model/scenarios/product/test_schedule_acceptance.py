@@ -92,6 +92,8 @@ def test_acceptance_in_another_store_does_not_count(world: Simulation) -> None:
     name = world.user.accept("a", store={"s3": {"bucket": "other"}})
     world.settle()
     assert (world.status("EtcdBackup", name)["accepted"], is_paused(world)) == (True, True)
+    run_schedule(world)
+    assert is_paused(world)
 
 
 def test_request_for_other_data_accepts_nothing(world: Simulation) -> None:
