@@ -47,4 +47,5 @@ def test_blocked_rebuild_follows_its_command_and_an_acceptance_prevents_the_next
     plugin.run("accept", "a", "--yes")
     lose_cluster(etcd)
     etcd.create(**SPEC)
-    assert (etcd.status()["restore"]["phase"], etcd.read("key")) == ("Completed", "")
+    etcd.wait_status(lambda status: status["restore"]["phase"] == "Completed")
+    assert etcd.read("key") == ""

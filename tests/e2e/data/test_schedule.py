@@ -173,6 +173,7 @@ def test_cluster_on_restored_pvcs_records_a_new_timeline(etcd: Etcd, s3: S3Serve
     name, volume = claim["metadata"]["name"], claim["spec"]["volumeName"]
 
     cluster.kubectl("patch", "pv", volume, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}')
+    etcd.delete_client_pod()  # The next cluster has other certificates.
     etcd.delete()
     cluster.kubectl("-n", etcd.namespace, "delete", "pvc", name)
     cluster.kubectl("patch", "pv", volume, "-p", '{"spec": {"claimRef": null}}')
