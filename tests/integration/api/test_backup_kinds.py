@@ -121,8 +121,8 @@ def with_source(source: Manifest) -> dict[str, Manifest]:
 @pytest.mark.parametrize(
     ("source", "field", "message"),
     [
-        ({}, "", "exactly one of backupRef, scheduleRef or store"),
-        ({"store": STORE, "scheduleRef": NAMED}, "", "exactly one of backupRef, scheduleRef or store"),
+        ({}, "", "exactly one of backupRef, scheduleRef"),
+        ({"store": STORE, "scheduleRef": NAMED}, "", "exactly one of backupRef, scheduleRef"),
         ({"backupRef": NAMED, "name": "b"}, ".backupRef", "use scheduleRef or store"),
         ({"backupRef": NAMED, "time": TIME}, ".backupRef", "use scheduleRef or store"),
         ({"backupRef": NAMED, "revision": 7}, ".backupRef", "use scheduleRef or store"),
