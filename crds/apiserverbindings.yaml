@@ -444,7 +444,8 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is based on.
+                  description: The metadata.generation that this status is based on. It is -1 until the operator
+                    has processed the object.
                   type: integer
                 target:
                   description: Short name of the target, such as deployment/kube-apiserver.
@@ -725,5 +726,7 @@ spec:
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer
+              default:
+                observedGeneration: -1
           required:
             - spec

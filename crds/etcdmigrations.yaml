@@ -318,7 +318,8 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is based on.
+                  description: The metadata.generation that this status is based on. It is -1 until the operator
+                    has processed the object.
                   type: integer
                 phase:
                   description: |-
@@ -623,6 +624,8 @@ spec:
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer
+              default:
+                observedGeneration: -1
           required:
             - spec
           x-kubernetes-validations:

@@ -507,6 +507,8 @@ spec:
                 > 0 || has(self.controllerSelector.matchExpressions) && size(self.controllerSelector.matchExpressions)
                 > 0'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the binding.
             properties:
               arguments:
@@ -696,7 +698,8 @@ spec:
                     type: boolean
                 type: object
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               overrides:
                 description: The EtcdCluster for Events, and any previous one until all instances have left it.
@@ -1416,6 +1419,8 @@ spec:
               message: 'has no effect unless verify is Restore. Remove it: a backup needs only public keys'
               rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the backup.
             properties:
               accepted:
@@ -1658,7 +1663,8 @@ spec:
                 maxLength: 4096
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               phase:
                 description: Phase of the backup. Only a Completed backup can be restored. It changes to Failed
@@ -2411,6 +2417,8 @@ spec:
               message: 'has no effect unless verify is Restore. Remove it: a backup needs only public keys'
               rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the backup schedule.
             properties:
               conditions:
@@ -2691,7 +2699,8 @@ spec:
                 maxLength: 64
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               phase:
                 description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has a
@@ -5361,6 +5370,15 @@ spec:
                         - PreferDualStack
                         - SingleStack
                         type: string
+                      loadBalancerClass:
+                        description: 'Implementation of the load balancer, such as service.k8s.aws/nlb. If omitted,
+                          the default one is used.
+
+
+                          As in a Service, it can be set, changed or removed only together with a change of type.'
+                        maxLength: 253
+                        pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
+                        type: string
                       loadBalancerSourceRanges:
                         description: Client IP ranges that the load balancer allows. If empty, all sources are allowed.
                         items:
@@ -5402,6 +5420,14 @@ spec:
                       message: may be set only if type is LoadBalancer
                       rule: '!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 ||
                         self.type == ''LoadBalancer'''
+                    - fieldPath: .loadBalancerClass
+                      message: may be set only if type is LoadBalancer
+                      rule: '!has(self.loadBalancerClass) || self.type == ''LoadBalancer'''
+                    - fieldPath: .loadBalancerClass
+                      message: cannot change while type is LoadBalancer. First set type to ClusterIP, which deletes
+                        the load balancer
+                      rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || self.?loadBalancerClass.orValue('')
+                        == oldSelf.?loadBalancerClass.orValue('')
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .service.type
@@ -5886,6 +5912,8 @@ spec:
                   rule: '!self.matches(''^3[.]5[.]([0-9]|10)$'')'
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the etcd cluster.
             properties:
               accessControl:
@@ -6440,7 +6468,8 @@ spec:
                 maxLength: 4096
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               operatorRollout:
                 description: The unfinished rollout after an operator upgrade, if any. The UpToDate condition reports
@@ -7864,6 +7893,8 @@ spec:
               message: 'is immutable: delete this EtcdKeyRestore and create another'
               rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the key restore.
             properties:
               clusterID:
@@ -7927,7 +7958,8 @@ spec:
                 maxLength: 4096
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               phase:
                 description: 'Phase of the restore. Keys are written only in the phase Restoring.
@@ -8806,6 +8838,8 @@ spec:
             - clusterRef
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the migration.
             properties:
               attempt:
@@ -8973,7 +9007,8 @@ spec:
                 maxLength: 4096
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               openedAt:
                 description: Time when the operator saw that the target accepts writes.
@@ -9728,6 +9763,8 @@ spec:
               message: 'is immutable: delete this EtcdRestore and create another'
               rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of the restore.
             properties:
               backup:
@@ -9815,7 +9852,8 @@ spec:
                 maxLength: 4096
                 type: string
               observedGeneration:
-                description: The metadata.generation that this status is based on.
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
                 type: integer
               phase:
                 description: 'Phase of the restore. Completed, Failed and Skipped are final.

@@ -79,6 +79,8 @@ def object_schema(kind: type[CustomResource]) -> Schema:
     if "required" not in spec:
         spec["default"] = _nested_defaults(spec)
     status = _to_structural(raw["properties"]["status"], defs, defaults=False)
+    # Helm and other users of kstatus take an object without a status for ready. They wait while the generations differ.
+    status["default"] = {"observedGeneration": -1}
     schema: Schema = {
         "description": _unwrap_lines(raw.get("description", "")),
         "type": "object",

@@ -4,6 +4,16 @@ from typing import Any
 
 #: Case name -> (spec, field in the error, substring of the message).
 BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
+    "load balancer class of a node port": (
+        {"proxy": {"service": {"type": "NodePort", "loadBalancerClass": "internal"}}},
+        "spec.proxy.service.loadBalancerClass",
+        "may be set only if type is LoadBalancer",
+    ),
+    "load balancer class that a Service cannot have": (
+        {"proxy": {"service": {"type": "LoadBalancer", "loadBalancerClass": "example..com/nlb"}}},
+        "spec.proxy.service.loadBalancerClass",
+        "should match",
+    ),
     "unsupported minor version": (
         {"version": "3.4.30"},
         "spec.version",
@@ -281,6 +291,15 @@ GOOD_FIELDS: dict[str, dict[str, Any]] = {
 
 #: Case name -> (initial spec, patch, field in the error, substring of the message).
 IMMUTABLE: dict[str, tuple[dict[str, Any], dict[str, Any], str, str]] = {
+    **{
+        f"load balancer class from {before} to {after}": (
+            {"proxy": {"service": {"type": "LoadBalancer", **({"loadBalancerClass": before} if before else {})}}},
+            {"proxy": {"service": {"loadBalancerClass": after}}},
+            "spec.proxy.service.loadBalancerClass",
+            "cannot change while type is LoadBalancer",
+        )
+        for before, after in ((None, "internal"), ("internal", "public"), ("internal", None))
+    },
     "spec removed": (
         {"tls": {"peer": {"mode": "Disabled"}}},
         {"tls": None},

@@ -14,7 +14,7 @@ class ResourceStatus(ApiModel):
     """The base of each kind's status."""
 
     observed_generation: int | None = None
-    """The metadata.generation that this status is based on."""
+    """The metadata.generation that this status is based on. It is -1 until the operator has processed the object."""
 
 
 class CustomResource(ApiModel):

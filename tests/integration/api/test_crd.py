@@ -354,7 +354,7 @@ def test_printer_columns_and_scale_subresource_show_the_status(kubectl: Kubectl,
 def test_patch_of_the_main_resource_ignores_status(kubectl: Kubectl, created: ClusterFactory) -> None:
     name = created()
     assert kubectl.patch(name, {"status": STATUS}).returncode == 0
-    assert "status" not in kubectl.read(name)
+    assert kubectl.read(name)["status"] == {"observedGeneration": -1}
 
 
 @pytest.mark.parametrize("name", ["etcd", "etcdcluster", "etcdclusters", "externaletcd"])

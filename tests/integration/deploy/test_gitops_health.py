@@ -70,7 +70,7 @@ def health(world: Simulation, tmp_path: Path) -> Health:
 
 def test_cluster(world: Simulation, health: Health) -> None:
     world.user.create_cluster("a", members=3)
-    assert health(CLUSTER, "a") == ("Progressing", "Unknown"), "there is no status yet"
+    assert health(CLUSTER, "a") == PROGRESSING, "the status is still the default"
     world.step()
     assert health(CLUSTER, "a") == PROGRESSING
     world.settle()

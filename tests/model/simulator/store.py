@@ -11,6 +11,7 @@ from typing import Any, Literal
 
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, NotFound
+from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from support.manifests import claim_requested_size, is_terminating
@@ -96,6 +97,8 @@ class Store:
         }
         if stored["kind"] == "PersistentVolumeClaim":
             stored.setdefault("status", {"phase": "Pending"})
+        if stored["kind"] in OWN_KINDS:
+            stored.setdefault("status", {"observedGeneration": -1})  # The default in the CRDs.
         if stored["kind"] == "Service" and (spec := stored.get("spec")) and spec.get("clusterIP") != "None":
             spec["clusterIPs"] = [f"10.96.{self._uids // 250}.{self._uids % 250 + 1}"]
         self._objects[stored["kind"], stored["metadata"]["name"]] = stored

@@ -174,3 +174,9 @@ def test_the_samples_use_only_known_fields(sample: Path) -> None:
     assert own
     for manifest in own:
         assert unknown_fields(manifest["spec"], SCHEMAS[manifest["kind"]]["properties"]["spec"]) == []
+
+
+@pytest.mark.parametrize("kind", generate.KINDS)
+def test_new_object_has_a_status_that_is_not_current(kind: type[CustomResource]) -> None:
+    schema = crd(kind)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    assert apply_defaults({}, schema).get("status") == {"observedGeneration": -1}

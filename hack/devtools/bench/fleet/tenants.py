@@ -75,7 +75,7 @@ def _create_schedule(cluster: kube.Cluster, namespace: str, etcd: kube.Manifest)
         "store": {"s3": {"bucket": "backups", "endpoint": "https://store.invalid"}},
     }
     cluster.apply(_resource("EtcdBackupSchedule", spec), namespace=namespace)
-    raw = cluster.wait_for_one(lambda raw: "status" in raw, "etcdbackupschedules", namespace, NAME)
+    raw = cluster.wait_for_one(lambda raw: "phase" in raw["status"], "etcdbackupschedules", namespace, NAME)
     internal = {"checkedStore": _store_check_id(raw, etcd)}
     _patch_status(cluster, namespace, "etcdbackupschedule", "/status/internal", internal)
     return raw

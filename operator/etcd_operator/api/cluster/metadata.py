@@ -12,9 +12,11 @@ from etcd_operator.api.base import GROUP, ApiModel, Rule
 
 _NAME_PATTERN = "[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _DNS_LABEL_PATTERN = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+#: What Kubernetes calls a qualified name, such as a label's key.
+QUALIFIED_NAME_PATTERN = f"^({_DNS_LABEL_PATTERN}([.]{_DNS_LABEL_PATTERN})*/)?{_NAME_PATTERN}$"
 _KEY_RULES = (
     Rule(
-        f"self.all(key, key.matches('^({_DNS_LABEL_PATTERN}([.]{_DNS_LABEL_PATTERN})*/)?{_NAME_PATTERN}$'))",
+        f"self.all(key, key.matches('{QUALIFIED_NAME_PATTERN}'))",
         "must have keys of the form NAME or DOMAIN/NAME, with a name of at most 63 characters",
     ),
     Rule(

@@ -5,6 +5,7 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import Field, WithJsonSchema
 
 from etcd_operator.api.base import CIDR, SET, ApiModel, Rule
+from etcd_operator.api.cluster.metadata import QUALIFIED_NAME_PATTERN
 from etcd_operator.api.cluster.resources import ResourceRequirements
 from etcd_operator.api.limits import string_map_schema
 from etcd_operator.api.pods import IMAGE_PATTERN, PodTemplate, UserPodTemplate
@@ -24,6 +25,17 @@ class ProxyService(ApiModel):
             " || self.type == 'LoadBalancer'",
             "may be set only if type is LoadBalancer",
             field_path=".loadBalancerSourceRanges",
+        ),
+        Rule(
+            "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'",
+            "may be set only if type is LoadBalancer",
+            field_path=".loadBalancerClass",
+        ),
+        Rule(
+            "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer'"
+            " || self.?loadBalancerClass.orValue('') == oldSelf.?loadBalancerClass.orValue('')",
+            "cannot change while type is LoadBalancer. First set type to ClusterIP, which deletes the load balancer",
+            field_path=".loadBalancerClass",
         ),
     )
 
@@ -45,6 +57,11 @@ class ProxyService(ApiModel):
     """Annotations to add to the Service, for example to configure a load balancer."""
     node_port: Annotated[int, Field(ge=1, le=65535)] | None = None
     """Node port for gRPC. If omitted, Kubernetes allocates one."""
+    load_balancer_class: Annotated[str, Field(max_length=253, pattern=QUALIFIED_NAME_PATTERN)] | None = None
+    """Implementation of the load balancer, such as service.k8s.aws/nlb. If omitted, the default one is used.
+
+    As in a Service, it can be set, changed or removed only together with a change of type.
+    """
     load_balancer_source_ranges: Annotated[tuple[CIDR, ...], Field(max_length=32, json_schema_extra=SET)] = ()
     """Client IP ranges that the load balancer allows. If empty, all sources are allowed."""
 

@@ -601,7 +601,8 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is based on.
+                  description: The metadata.generation that this status is based on. It is -1 until the operator
+                    has processed the object.
                   type: integer
                 phase:
                   description: Phase of the backup. Only a Completed backup can be restored. It changes to Failed
@@ -908,5 +909,7 @@ spec:
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer
+              default:
+                observedGeneration: -1
           required:
             - spec

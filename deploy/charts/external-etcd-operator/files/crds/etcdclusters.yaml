@@ -1164,6 +1164,14 @@ spec:
                           message: may be set only if type is LoadBalancer
                           rule: '!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0
                             || self.type == ''LoadBalancer'''
+                        - fieldPath: .loadBalancerClass
+                          message: may be set only if type is LoadBalancer
+                          rule: '!has(self.loadBalancerClass) || self.type == ''LoadBalancer'''
+                        - fieldPath: .loadBalancerClass
+                          message: cannot change while type is LoadBalancer. First set type to ClusterIP, which
+                            deletes the load balancer
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || self.?loadBalancerClass.orValue('')
+                            == oldSelf.?loadBalancerClass.orValue('')
                       properties:
                         type:
                           description: |-
@@ -1197,6 +1205,14 @@ spec:
                           type: integer
                           minimum: 1
                           maximum: 65535
+                        loadBalancerClass:
+                          description: |-
+                            Implementation of the load balancer, such as service.k8s.aws/nlb. If omitted, the default one is used.
+
+                            As in a Service, it can be set, changed or removed only together with a change of type.
+                          type: string
+                          maxLength: 253
+                          pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
                         loadBalancerSourceRanges:
                           description: Client IP ranges that the load balancer allows. If empty, all sources are
                             allowed.
@@ -3053,7 +3069,8 @@ spec:
               type: object
               properties:
                 observedGeneration:
-                  description: The metadata.generation that this status is based on.
+                  description: The metadata.generation that this status is based on. It is -1 until the operator
+                    has processed the object.
                   type: integer
                 readyMembers:
                   description: Number of members that respond and participate in the cluster.
@@ -4246,6 +4263,8 @@ spec:
                       observedGeneration:
                         description: The metadata.generation that this condition is based on.
                         type: integer
+              default:
+                observedGeneration: -1
           x-kubernetes-validations:
             - message: metadata.name must consist of lowercase letters, digits and hyphens, start with a letter,
                 and have at most 48 characters

@@ -53,6 +53,7 @@ def client_service(applied: AppliedCluster, *, through_proxy: bool = False) -> M
             service_port("http", HTTP_PORT),
         ],
         **(ranges if service.load_balancer_source_ranges else {}),
+        **({"loadBalancerClass": service.load_balancer_class} if service.load_balancer_class else {}),
     }
     return owned_object(applied, "Service", applied.names.client_service, service.annotations, spec=spec)
 

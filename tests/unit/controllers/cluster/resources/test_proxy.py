@@ -109,6 +109,13 @@ def test_load_balancer_source_ranges_are_applied() -> None:
     assert manifest["spec"]["loadBalancerSourceRanges"] == networks
 
 
+def test_load_balancer_class_is_applied() -> None:
+    wanted = {"type": "LoadBalancer", "loadBalancerClass": "example.com/internal"}
+    manifest = client_service(make_applied(proxy={"enabled": True, "service": wanted}))
+    assert manifest is not None
+    assert manifest["spec"].get("loadBalancerClass") == "example.com/internal"
+
+
 def test_disabled_proxy_has_no_objects() -> None:
     applied = make_applied()
     assert (
