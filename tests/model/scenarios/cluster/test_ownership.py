@@ -7,9 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.controllers.cluster.state.ownership import derived_names
 from etcd_operator.core.kube import names as n
+from kubectl_etcd.model.overview import Overview, next_steps
 from model.scenarios.builders import MEMORY, condition, run_for, spec
 from model.simulator.world import CLAIM, World
 from support.builders import NAMES
@@ -41,6 +42,27 @@ def test_foreign_claim_survives_creating_and_deleting_the_cluster(world: World, 
     assert condition(world, "Available")["reason"] == "NameConflict"
     world.delete("EtcdCluster", "a")
     assert run_for(world, 3) == set()
+
+
+@pytest.mark.parametrize("leftovers", ["running", "uninstalled", "labeled"])
+def test_etcd_of_a_helm_chart_leads_to_a_migration_or_an_import(world: World, leftovers: str) -> None:
+    claim = world.store.add_foreign(CLAIM, "data-a-0")
+    if leftovers == "running":
+        world.store.add_foreign("Pod", "a-0", owner=world.store.add_foreign("StatefulSet", "a"), phase="Running")
+    if leftovers == "labeled":
+        world.store.foreign.clear()
+        labeled = {"metadata": {"labels": {n.CLUSTER_LABEL: "a"}}, "spec": {"volumeName": "pv-of-chart"}}
+        world.store.patch(CLAIM, claim["metadata"]["name"], labeled)
+    world.apply(spec())
+    assert world.operator.run() == ["apply status"]
+    message = condition(world, "Ready")["message"]
+    assert "kubectl etcd migrate start" in message
+    assert "import a snapshot" in message
+    assert "restore the annotations" not in message
+    # With the label, the deletion of this EtcdCluster can delete the claim.
+    assert (f"remove its label {n.CLUSTER_LABEL}" in message) == (leftovers == "labeled")
+    overview = Overview(cluster=EtcdCluster.model_validate(world.cluster), now=world.now, scope="-n ns")
+    assert [step.command for step in next_steps(overview)] == ["kubectl describe etcdcluster a -n ns"]
 
 
 @pytest.mark.parametrize(

@@ -169,6 +169,7 @@ def test_empty_cluster_starts_on_claims_without_records_only_on_request(world: W
     world.apply(spec())
     assert world.operator.run() == ["apply status"]
     assert_reported(world, FIRST_CLAIM, n.ALLOW_BOOTSTRAP)
+    assert "restore its annotations" in condition(world, "Ready")["message"]
     for claim in claims:
         write(world, claim, n.ALLOW_BOOTSTRAP, "true")
     assert "apply ConfigMap" in world.operator.run()

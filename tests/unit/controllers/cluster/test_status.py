@@ -290,7 +290,7 @@ def test_steady_state_status() -> None:
     assert cluster_status["clusterID"] == make_applied().cluster_id
     assert cluster_status["bootstrap"]["id"] == "first"
     assert cluster_status["version"] == "3.7.3"
-    assert cluster_status["selector"] == "externaletcd.io/cluster=a"
+    assert cluster_status["selector"] == "app.kubernetes.io/name=etcd,externaletcd.io/cluster=a"
     assert cluster_status["endpoints"]["client"] == "https://a.ns.svc:2379"
     assert cluster_status["members"][1] == {
         "name": "a-1",

@@ -26,6 +26,11 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Claim, KubeObject
 from etcd_operator.core.problem import Problem
 
+_COPY_ADVICE = (
+    "To keep the data of another etcd, such as a Helm chart's, copy it into that cluster with 'kubectl etcd migrate "
+    "start', or import a snapshot with 'kubectl etcd restore --from-file'."
+)
+
 
 class Scope(IntEnum):
     """What a problem stops, in order of severity."""
@@ -165,10 +170,20 @@ def _missing_volume_records(claims: Iterable[Claim]) -> Iterator[PreflightProble
         if claim.volume_name and not is_known:
             message = (
                 f"{_describe(claim)} may contain etcd data, but it has no {n.GROUP} annotations. The members are not "
-                "started. To use the data, restore the annotations of the original claim. To start a new cluster and "
-                f"leave the data unused, add the annotation {n.ALLOW_BOOTSTRAP}=true to the claim."
+                f"started. {_advice_to_use_data(claim)} To start a new cluster and leave the data unused, add the "
+                f"annotation {n.ALLOW_BOOTSTRAP}=true to the claim."
             )
             yield PreflightProblem(reason=Reason.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
+
+
+def _advice_to_use_data(claim: Claim) -> str:
+    if claim.labels.get(n.MANAGED_BY_LABEL) == n.MANAGER:
+        return "To use the data, restore its annotations."
+    # With the label, `deletionPolicy: Delete` would delete the claim together with this EtcdCluster.
+    return (
+        f"If no EtcdCluster wrote the data, remove its label {n.CLUSTER_LABEL}, and create the EtcdCluster with "
+        f"another name. {_COPY_ADVICE}"
+    )
 
 
 def _copied_records(observed: Observation) -> Iterator[PreflightProblem]:
@@ -241,6 +256,8 @@ def _conflict_message(applied: AppliedCluster, manifest: KubeObject, scope: Scop
     sentences = [f"{_describe(manifest)} exists and does not belong to this EtcdCluster."]
     if not applied.bootstrapped:
         sentences.append("The operator does not change it. Create the EtcdCluster with another name or namespace.")
+        if manifest.kind in ("StatefulSet", "Pod", CLAIM):
+            sentences.append(_COPY_ADVICE)
     elif scope is Scope.EVERYTHING:
         sentences.append("The operator makes no changes to this cluster, and does not heal it, until the name is free.")
     else:

@@ -60,7 +60,7 @@ from etcd_operator.controllers.cluster.status.summary import summarize_cluster
 from etcd_operator.core.backup.restorable import active_since
 from etcd_operator.core.etcd.options import version_number
 from etcd_operator.core.kube.conditions import ConditionState, conditions
-from etcd_operator.core.kube.names import CLUSTER_LABEL
+from etcd_operator.core.kube.names import selector_labels
 from etcd_operator.core.pki.inspection import PKIError, inspect
 from etcd_operator.core.problem import sentences
 
@@ -109,7 +109,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     new_status = EtcdClusterStatus(
         observed_generation=observed.cluster.metadata.generation,
         ready_members=len(members.healthy),
-        selector=f"{CLUSTER_LABEL}={applied.names.name}",
+        selector=",".join(f"{key}={value}" for key, value in selector_labels(applied.names.name).items()),
         phase=phase,
         message=ready.message,
         cluster_id=applied.cluster_id or None,
@@ -178,6 +178,8 @@ def _keep_blocked_fields(state: ClusterState, status: EtcdClusterStatus) -> Etcd
         frozen += ["bootstrap", "cluster_id", "endpoints"]
         if state.membership.quorum is not Quorum.HEALTHY:
             frozen.append("quorum_lost")
+        if not state.applied.bootstrapped and state.observed.stateful_set is None:
+            frozen.append("members")  # None was created. A pod with a member's name is another application's.
     return status.model_copy(update={name: getattr(state.observed.cluster.status, name) for name in frozen})
 
 
