@@ -21,6 +21,13 @@ from kubectl_etcd.model.sources import prefer_recording
 
 _NORMAL_REASONS = (Reason.QUORUM_HEALTHY, Reason.RECONCILED, Reason.ALL_HEALTHY, Reason.TEMPLATES_CURRENT)
 _PHASES_IN_PROGRESS = ("Creating", "Scaling", "Updating", "Restoring", "Recovering", "Hibernating", "Resuming")
+_SPEC_REASONS = (
+    Reason.INVALID_SPEC,
+    Reason.UPGRADE_REJECTED,
+    Reason.IMAGE_UNAVAILABLE,
+    Reason.VERSION_MISMATCH,
+    Reason.ROLLOUT_REVERTED,
+)
 _ALARMS = {Reason.CORRUPTION_ALARM: "CORRUPT", Reason.FENCED: "CORRUPT (fence)", Reason.NO_SPACE_ALARM: "NOSPACE"}
 
 
@@ -149,7 +156,7 @@ def next_steps(overview: Overview) -> list[NextStep]:
     if reasons & {Reason.NO_SPACE_ALARM, Reason.QUOTA_NEARLY_FULL}:
         steps.append(("Find what takes the space", f"etcd usage {name}"))
         steps.append(("Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"))
-    if reasons & {Reason.INVALID_SPEC, Reason.UPGRADE_REJECTED, Reason.VERSION_MISMATCH, Reason.ROLLOUT_REVERTED}:
+    if reasons.intersection(_SPEC_REASONS):
         steps.append(("Correct the spec", f"edit etcdcluster {name}"))
     if Reason.IN_USE in reasons:
         steps.append(("List the bindings that the deletion waits for", "get apiserverbindings -A"))

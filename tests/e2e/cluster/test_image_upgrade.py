@@ -3,6 +3,8 @@
 import pytest
 
 from e2e.framework.cluster import Etcd, identity
+from e2e.framework.rollouts import uids
+from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("old_etcd_images")]
@@ -31,7 +33,11 @@ def test_newer_image_does_not_upgrade_a_single_member(etcd: Etcd, local: LocalCl
     etcd.put("kept", "yes")
     before, newer = identity(etcd), by_digest(local, NEW_IMAGE)
     set_image(etcd, newer, "3.6.16")
+    etcd.wait_condition("VersionMismatch", "does not contain etcd 3.6.16", timeout=60)
+    assert etcd.read("kept") == "yes"
+    etcd.patch({"metadata": {"annotations": {ALLOW_UNCHECKED_REPLACEMENT: "true"}}})
     etcd.wait_condition("VersionMismatch", newer, "Its data is unchanged", timeout=60)
+    etcd.patch({"metadata": {"annotations": {ALLOW_UNCHECKED_REPLACEMENT: None}}})
 
     set_image(etcd, OLD_IMAGE, "3.6.16")
     assert etcd.wait_reconciled()["status"]["version"] == "3.6.16"
@@ -40,6 +46,17 @@ def test_newer_image_does_not_upgrade_a_single_member(etcd: Etcd, local: LocalCl
     set_image(etcd, newer, "3.7.3")
     assert etcd.wait_reconciled()["status"]["version"] == "3.7.3"
     assert (identity(etcd), etcd.read("kept")) == (before, "yes")
+
+
+def test_missing_image_does_not_stop_a_single_member(etcd: Etcd) -> None:
+    etcd.create(members=1, image={"repository": NEW_IMAGE})
+    etcd.put("kept", "yes")
+    before = uids(etcd)
+    set_image(etcd, "registry.invalid/etcd", "3.7.3")
+    etcd.wait_condition("ImageUnavailable", "registry.invalid/etcd", "revert the change", timeout=60)
+    set_image(etcd, NEW_IMAGE, "3.7.3")
+    etcd.wait_reconciled()
+    assert (uids(etcd), etcd.read("kept")) == (before, "yes")
 
 
 def test_mismatched_image_stops_the_rollout_at_the_first_member(etcd: Etcd, local: LocalCluster) -> None:

@@ -24,3 +24,11 @@ def test_only_the_minor_version_in_the_spec_reads_its_configuration(
     expected = FailureKind.CONFIG_MISSING if minor(image_version) == spec_minor else FailureKind.VERSION_GUARD
     assert diagnose_exit(result.stderr[-2048:], result.returncode).kind is expected
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("image_version", VERSIONS)
+@pytest.mark.parametrize("spec_minor", SUPPORTED_MINORS)
+def test_only_the_minor_version_in_the_spec_passes_the_image_check(image_version: str, spec_minor: str) -> None:
+    _, *flags = etcd_command(f"{spec_minor}.0", "--version")
+    result = subprocess.run([etcd_program(image_version), *flags], capture_output=True, timeout=20, check=False)
+    assert result.returncode == (0 if minor(image_version) == spec_minor else 2)

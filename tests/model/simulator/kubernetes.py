@@ -10,6 +10,7 @@ from etcd_operator.api.migration import MIGRATION_LABEL
 from etcd_operator.controllers.cluster.operations.common.volume_pod import LOG_READER_CONTAINER
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import RELAY_CONTAINER
 from etcd_operator.controllers.cluster.operations.restore.staging_pod import FINISH_CONTAINER
+from etcd_operator.core.etcd.config import etcd_command
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import BOOTSTRAP_GUARD, CERTIFICATES_REFRESHED, CLUSTER_LABEL, Manifest
@@ -76,6 +77,8 @@ class Controllers:
         self.max_claims: int | None = None
         #: The StorageClasses that provision no volume.
         self.broken_classes: set[str] = set()
+        #: Whether a node can pull the etcd image, given the pod's spec.
+        self.can_pull: Callable[[Manifest], bool] = lambda spec: True
         #: How long a member's volume takes to attach to each new pod, and whether Warning events report that.
         self.attach_time = timedelta()
         self.warns_while_attaching = True
@@ -315,6 +318,9 @@ class Controllers:
         if task_of(Pod(pod), Purpose.VOLUME_CHECK):
             self._check_volume(pod)
             return
+        if task_of(Pod(pod), Purpose.IMAGE_CHECK):
+            self._check_image(pod)
+            return
         if directory_ids := task_of(Pod(pod), Purpose.CLEANUP):
             self.clean(pod, directory_ids.split(","))
             return
@@ -358,6 +364,23 @@ class Controllers:
         elif pod["status"]["phase"] != "Succeeded":
             pod["status"] = {"phase": "Succeeded"}
             self.store.touch(pod)
+
+    def _check_image(self, pod: Manifest) -> None:
+        """Run a pod that prints etcd's version, unless the version guard rejects the image."""
+        if pod["status"]["phase"] != "Pending" or not self._pull_image(pod):
+            return
+        (etcd,) = (entry for entry in pod["spec"]["containers"] if entry["name"] == "etcd")
+        is_accepted = etcd["command"] == etcd_command(etcd["image"].rpartition(":v")[2], "--version")
+        pod["status"]["phase"] = "Succeeded" if is_accepted else "Failed"
+        self._set_container_state(pod, {"terminated": {"exitCode": 0 if is_accepted else 2}})
+
+    def _pull_image(self, pod: Manifest) -> bool:
+        """Return whether the node has the pod's etcd image. If not, the container's status says so."""
+        if self.can_pull(pod["spec"]):
+            return True
+        if not Pod(pod).container("etcd").waiting:
+            self._set_container_state(pod, {"waiting": {"reason": "ImagePullBackOff", "message": "not found"}})
+        return False
 
     def _start_relay(self, pod: Manifest) -> None:
         """Start the relay. Staging pods read the backups directly, so it only has to look ready."""
@@ -403,7 +426,7 @@ class Controllers:
             self._mark_unschedulable(pod)
             return None
         pod["spec"] = {**pod["spec"], "nodeName": node}
-        if not self._attach_volume(pod):
+        if not self._attach_volume(pod) or not self._pull_image(pod):
             return None
         container = Container(mounts=mounts, synced_at=self._clock(), refreshed=_refresh_marker(pod))
         self.nodes.containers[pod["metadata"]["uid"]] = container

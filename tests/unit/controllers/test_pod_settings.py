@@ -19,6 +19,7 @@ from etcd_operator.controllers.cluster.operations.common.volume_pod import build
 from etcd_operator.controllers.cluster.operations.recovery import recovery_pod
 from etcd_operator.controllers.cluster.operations.restore import staging_pod
 from etcd_operator.controllers.cluster.operations.restore.relay_pod import relay_pod
+from etcd_operator.controllers.cluster.operations.rollout.image_check import build_image_check_pod
 from etcd_operator.controllers.cluster.operations.storage.claim_template import build_volume_check_pod
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.resources.proxy import Login, proxy_deployment
@@ -31,7 +32,7 @@ from etcd_operator.core.backup.store_access import backup_settings_problems, sto
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.protocol import REVISION_VARIABLE
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
-from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
+from etcd_operator.core.kube.names import INHERITED_SETTINGS, MANAGER, Manifest, proxy_selector, selector_labels
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import Connection, CopyTask, MigrationTask, VerifyTask
 from kubectl_etcd.model.members import client_pod
@@ -108,6 +109,7 @@ VOLUME_HELPERS: dict[str, Builder] = {
     "recovery log": lambda applied: recovery_pod.recovery_log_pod(applied, RECOVERY, "a-0", "i"),
     "revision bump": lambda applied: recovery_pod.bump_pod(applied, RECOVERY, "i"),
     "volume check": lambda applied: build_volume_check_pod(applied, applied.spec.storage),
+    "image check": lambda applied: build_image_check_pod(applied, ""),
     "cleanup": lambda applied: build_cleanup_pod(applied, "a-0", ["d"], node="", image="i"),
 }
 OTHER_HELPERS: dict[str, Builder] = {
@@ -137,6 +139,17 @@ PODS: dict[str, Builder] = {
 
 def containers(pod: Manifest) -> list[Manifest]:
     return [*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]]
+
+
+@pytest.mark.parametrize("name", PODS)
+def test_only_members_and_proxies_match_their_selectors(name: str) -> None:
+    """The Services, budgets, NetworkPolicies, affinities and the scale subresource all use these selectors."""
+    labels = PODS[name](desired_with())["metadata"]["labels"]
+    assert (selector_labels("a").items() <= labels.items()) == (name == "member")
+    assert (proxy_selector("a").items() <= labels.items()) == (name == "proxy")
+    # The chart selects the operator, and the pods to scrape, by this label.
+    is_scraped = labels["app.kubernetes.io/name"] in ("etcd", "etcd-proxy", MANAGER)
+    assert is_scraped == (name in ("member", "proxy"))
 
 
 @pytest.mark.parametrize("name", PODS)

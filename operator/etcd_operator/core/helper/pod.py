@@ -37,6 +37,8 @@ class Purpose(StrEnum):
     BACKUP_REMOVE = "backup-remove"
     #: Deletes old data from a member's volume. Task: the comma-separated data directories to delete.
     CLEANUP = "cleanup"
+    #: Pulls and runs the etcd image of a rolling restart. Task: the etcd version.
+    IMAGE_CHECK = "image-check"
     #: Inspects the source without changing it. Task: a digest of the check's inputs.
     MIGRATION_CHECK = "migration-check"
     #: Fences the source and saves its snapshot. Task: the attempt ID.

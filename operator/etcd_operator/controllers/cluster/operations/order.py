@@ -38,8 +38,8 @@ from etcd_operator.controllers.cluster.operations.restore import (
     staging,
 )
 from etcd_operator.controllers.cluster.operations.restore.operation import RESTORE
+from etcd_operator.controllers.cluster.operations.rollout import image_check, revert
 from etcd_operator.controllers.cluster.operations.rollout import restart as rollout
-from etcd_operator.controllers.cluster.operations.rollout import revert
 from etcd_operator.controllers.cluster.operations.rollout.operation import RESTART
 from etcd_operator.controllers.cluster.operations.storage import (
     claim_template,
@@ -283,6 +283,7 @@ RULES = (
     Rule(claims.record_members_on_volumes),
     Rule(replacement.clear_abandoned_marks),
     # --- Rollout. Restarts wait for pending promotions, and the next stage of a CA rotation waits for the restarts.
+    Rule(image_check.check_new_image),
     Rule(rollout.restart_next_member, Trait.DISRUPTIVE, blocks={Trait.REPORTS_PROGRESS}),
     Rule(rollout.pad_raft_log),
     Rule(downgrade.enable_downgrade, Trait.DISRUPTIVE, blocks={Trait.REPORTS_PROGRESS}),

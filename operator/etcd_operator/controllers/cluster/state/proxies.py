@@ -122,8 +122,10 @@ def _unready_reason(state: ClusterState, pod: Pod) -> str | None:
     name, now = pod.name, state.observed.at
     if describe_setup(pod, state.observed.warning_events, now):
         return None
-    if problem := diagnose_scheduling(name, pod) or diagnose_image(name, pod, PROXY_CONTAINER):
+    if problem := diagnose_scheduling(name, pod):
         return problem.message
+    if problem := diagnose_image(name, pod, PROXY_CONTAINER):
+        return sentences(problem.message, "Correct spec.proxy.image or spec.image.pullSecrets.")
     if cause := describe_start_problem(pod, state.observed.warning_events, now):
         return f"Pod {name}: {cause}"
     if pod.age(now) <= PROXY_STARTUP_GRACE_PERIOD + setup_time(pod, now) or not _has_had_backend(state):

@@ -18,6 +18,7 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
 )
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
 from etcd_operator.controllers.cluster.operations.membership.leadership import move_leader
+from etcd_operator.controllers.cluster.operations.rollout.image_check import pending_image_check
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.applied.cluster import is_outdated
 from etcd_operator.controllers.cluster.state.applied.downgrade import (
@@ -78,7 +79,7 @@ def _next_restart_step(state: ClusterState, member: MemberState) -> Plan | None:
     if member is members.leader and members.voter_count > 1 and member.healthy:
         return move_leader(state, member, (member,), preparation_reason)
     lacks_target = applied.target_hash and applied.hash_of(member.name) != applied.target_hash
-    if lacks_target and not _downgrade_blocker(state, member):
+    if lacks_target and not _target_blocker(state, member):
         return update_member_config(applied, member, preparation_reason)
     return Plan.of(Delete.of(member.active_pod, stop_reason, drain_first=True)) if member.active_pod else None
 
@@ -119,7 +120,7 @@ def restart_blocker(state: ClusterState, member: MemberState, action: Action) ->
     """
     if claim := deleted_claim(state, member):
         return Blocker(None, f"PersistentVolumeClaim {claim} was deleted, so its data is lost when its pod terminates.")
-    if blocker := _downgrade_blocker(state, member):
+    if blocker := _target_blocker(state, member):
         pod = member.active_pod
         if pod is None or not is_outdated(state.applied, member.name, pod):
             return blocker  # An outdated pod can still restart with its current version.
@@ -168,6 +169,13 @@ def _needs_new_spec_for_pod(state: ClusterState, member: MemberState) -> bool:
     if member.pod is not None or since is None or state.observed.at - since < POD_CREATION_TIMEOUT:
         return False
     return applied.is_rolling_out and applied.with_spec_of(applied.target_hash).spec.version == applied.spec.version
+
+
+def _target_blocker(state: ClusterState, member: MemberState) -> Blocker | None:
+    """Return why the member may not start with the new spec's etcd version yet, or `None` if it may."""
+    if pod := pending_image_check(state):
+        return Blocker(None, f"Pod {pod.name} must first pull and run the new image.")
+    return _downgrade_blocker(state, member)
 
 
 def _downgrade_blocker(state: ClusterState, member: MemberState) -> Blocker | None:

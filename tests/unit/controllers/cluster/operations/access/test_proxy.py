@@ -166,12 +166,12 @@ def test_single_proxy_has_no_disruption_budget() -> None:
         (
             with_object(proxied(), "other_pods", proxy_pod(1, ready=False, waiting="ImagePullBackOff")),
             "1 of 2 proxies are ready. Pod a-proxy-1 cannot pull image docker.io/library/haproxy:3.0:"
-            " reported by the kubelet.",
+            " reported by the kubelet. Correct spec.proxy.image or spec.image.pullSecrets.",
         ),
         (
             with_object(proxied(), "other_pods", proxy_pod(2, ready=False, waiting="ErrImagePull")),
             "2 of 2 proxies are ready. Pod a-proxy-2 cannot pull image docker.io/library/haproxy:3.0:"
-            " reported by the kubelet.",
+            " reported by the kubelet. Correct spec.proxy.image or spec.image.pullSecrets.",
         ),
         (
             proxied(ready=0),
