@@ -33,7 +33,8 @@ class ProxyService(ApiModel):
         ),
         Rule(
             "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer'"
-            " || self.?loadBalancerClass.orValue('') == oldSelf.?loadBalancerClass.orValue('')",
+            " || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass)"
+            " && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)",
             "cannot change while type is LoadBalancer. First set type to ClusterIP, which deletes the load balancer",
             field_path=".loadBalancerClass",
         ),

@@ -1170,8 +1170,9 @@ spec:
                         - fieldPath: .loadBalancerClass
                           message: cannot change while type is LoadBalancer. First set type to ClusterIP, which
                             deletes the load balancer
-                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || self.?loadBalancerClass.orValue('')
-                            == oldSelf.?loadBalancerClass.orValue('')
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass)
+                            == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass
+                            == oldSelf.loadBalancerClass)
                       properties:
                         type:
                           description: |-
