@@ -20,6 +20,7 @@ import aiohttp
 from etcd_operator.api.units import Duration
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.resources import haproxy
+from etcd_operator.controllers.cluster.resources.login_filter import TOKEN_PUBLIC_KEY
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, Names
 from integration.etcd_processes import MemberProcess, free_ports
 from integration.support import until
@@ -120,6 +121,14 @@ class RunningProxy:
         """Return the number of connections to members: `scur` for the open ones, and `stot` for all since the start."""
         return sum(int(row[column]) for row in await self._servers())
 
+    async def close_connections(self) -> None:
+        """Close all connections to members, as the operator does before a defragmentation."""
+        async with aiohttp.ClientSession(headers={"Authorization": self.admin.authorization}) as session:
+            for backend, slot in await self.open_connections():
+                command = {"s": slot, "action": "shutdown", "b": backend}
+                async with session.post(self.admin.stats_urls[0], data=command, allow_redirects=False) as response:
+                    assert response.headers["Location"].endswith("DONE")
+
     async def _servers(self) -> list[dict[str, str]]:
         async with (
             aiohttp.ClientSession(headers={"Authorization": self.admin.authorization}) as session,
@@ -154,8 +163,10 @@ async def running_proxy(
         environment[haproxy.LOGIN_TRANSPORT], secret = login
         mount = root / haproxy.LOGIN_FOLDER.lstrip("/")
         mount.mkdir()
-        for key, file in haproxy.LOGIN_FILES.items():
-            (mount / file).write_bytes(secret[key])
+        for key, content in secret.items():
+            (mount / haproxy.LOGIN_FILES[key]).write_bytes(content)
+        if haproxy.PUBLIC_KEY_FILE in secret:
+            environment[TOKEN_PUBLIC_KEY] = f"{haproxy.LOGIN_FOLDER}/{haproxy.PUBLIC_KEY_FILE}"
 
     commands: list[list[str | Path]] = [
         [programs.coredns(Progress()), "-quiet", "-conf", folder / "Corefile"],

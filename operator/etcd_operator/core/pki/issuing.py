@@ -118,6 +118,12 @@ def is_p256_key(pem: bytes) -> bool:
     return isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1)
 
 
+def public_key(key_pem: bytes) -> bytes:
+    """Return the public half of a private key, as PEM. Raises `PKIError` if the key is unreadable."""
+    key = load_key(key_pem).public_key()
+    return key.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+
+
 def signing_request(
     key_pem: bytes, *, common_name: str, dns_names: Iterable[str], ip_addresses: Iterable[str]
 ) -> bytes:

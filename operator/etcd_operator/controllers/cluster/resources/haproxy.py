@@ -1,4 +1,4 @@
-"""Builds the configuration of the client proxy: HAProxy 2.6 or newer, in TCP mode.
+"""Builds the configuration of the client proxy: HAProxy 2.6 or newer, in TCP mode except for password logins.
 
 TLS passes through, except for password logins. The proxy holds no key that identifies an etcd user. It discovers
 members through DNS SRV records, so a membership change needs no reload. It checks etcd's /readyz (a linearizable read),
@@ -9,6 +9,7 @@ was closed. The kernel detects dead peers instead.
 """
 
 from etcd_operator.controllers.cluster.resources.auth_check import auth_check_rules
+from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_FILTER
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, MAX_MEMBERS, METRICS_PORT, Names
 
 #: Serves /haproxy_stats, /metrics, /livez and /readyz.
@@ -31,8 +32,9 @@ LOGIN_PORT, LOGIN_TRANSPORT = 2383, "LOGIN_TRANSPORT"
 #: The folder with the certificate for password logins, and the name of the file for each key of its Secret. HAProxy
 #: finds a private key by appending `.key` to the name of the certificate.
 LOGIN_FOLDER = "/etc/etcd-login"
-LOGIN_FILES = {"ca.crt": "ca.crt", "tls.crt": "tls.crt", "tls.key": "tls.crt.key"}
-#: A connection for a password login is accepted only this long after a member has demanded a login.
+PUBLIC_KEY_FILE = "token.pub"
+LOGIN_FILES = {"ca.crt": "ca.crt", "tls.crt": "tls.crt", "tls.key": "tls.crt.key", PUBLIC_KEY_FILE: PUBLIC_KEY_FILE}
+#: A request to the endpoint for password logins is accepted only this long after a member has demanded a login.
 AUTH_CONFIRMATION_SECONDS = 5
 #: Anonymous callers must leave connections for the clients that have certificates.
 MAX_LOGIN_CONNECTIONS = MAX_FILE_DESCRIPTORS // 4
@@ -117,6 +119,8 @@ global
   # The default is one thread per node CPU. A single thread is sufficient and uses less CPU per request.
   nbthread 1
   hard-stop-after {HARD_STOP_SECONDS}s
+  # Some libraries open a stream for each watch. The default is 100.
+  tune.h2.max-concurrent-streams 10000
 
 defaults
   mode tcp
@@ -173,7 +177,9 @@ def _password_login(names: Names) -> str:
     certificate = f"crt {LOGIN_FOLDER}/tls.crt"
     verification = f"verify required ca-file {LOGIN_FOLDER}/ca.crt verifyhost {names.client_host()}"
     to_member = f"{_CHECKS} ssl {certificate} {verification}"
-    checks = f"""\
+    options = f"""\
+  mode http
+  option abortonclose
   option tcp-check
   tcp-check connect port {METRICS_PORT} linger
   tcp-check send "GET /readyz HTTP/1.0\\r\\n\\r\\n"
@@ -184,23 +190,30 @@ def _password_login(names: Names) -> str:
     return f"""\
 .if defined({LOGIN_TRANSPORT})
 frontend password-login
+  mode http
   maxconn {MAX_LOGIN_CONNECTIONS}
 .if streq("${{{LOGIN_TRANSPORT}}}",PlainText)
 {_bind(LOGIN_PORT)}
 .else
-  # A client that offers both protocols gets HTTP/1.1, so only gRPC starts with the preface of HTTP/2.
 {_bind(LOGIN_PORT, "ssl", certificate, "alpn http/1.1,h2")}
 .endif
-  tcp-request inspect-delay 10s
-  tcp-request content reject unless {{ req.len ge 3 }} || WAIT_END
-  # A condition on the date itself would wait for the whole delay before it rejects.
-  tcp-request content set-var(sess.overdue_seconds) date,sub(proc.auth_confirmed_until)
-  tcp-request content reject unless {{ var(sess.overdue_seconds) -m int le 0 }}
-  use_backend login if {{ req.payload(0,3) -m str PRI }}
+  http-request return status 503 unless {{ date,sub(proc.auth_confirmed_until) le 0 }} {{ nbsrv(login) gt 0 }}
+{LOGIN_FILTER}\
+  use_backend login if is_grpc {{ path_end /Range /Watch /LeaseKeepAlive /Authenticate }}
+  use_backend login-writes if is_grpc
   default_backend login-http
 
-{_backend(names, "login", f"{to_member} alpn h2", checks)}
-{_backend(names, "login-http", to_member, checks)}
+# If a reused connection fails, HAProxy answers REFUSED_STREAM, and gRPC then repeats a write that etcd may have applied.
+# A local connection for each write turns that answer into an error, without the cost of a TLS handshake.
+listen login-writes
+  mode http
+  option abortonclose
+  bind abns@login:{LOGIN_PORT} proto h2
+  use_backend login
+  server local abns@login:{LOGIN_PORT} proto h2 max-reuse 0
+
+{_backend(names, "login", f"{to_member} alpn h2", options)}
+{_backend(names, "login-http", to_member, options)}
 .endif
 """
 

@@ -13,11 +13,13 @@ from etcd_operator.controllers.cluster.resources.haproxy import (
     LOGIN_TRANSPORT,
     POD_IP,
     POD_IPS,
+    PUBLIC_KEY_FILE,
     STATS_PASSWORD,
     STATS_PORT,
     STATS_USER,
     haproxy_config,
 )
+from etcd_operator.controllers.cluster.resources.login_filter import TOKEN_PUBLIC_KEY
 from etcd_operator.controllers.cluster.resources.services import service_port
 from etcd_operator.controllers.cluster.resources.stateful_set import http_probe, spread_affinity
 from etcd_operator.core.kube.compare import digest
@@ -141,9 +143,12 @@ def _password_login(applied: AppliedCluster) -> Manifest:
     """Return what password logins add to the pod template."""
     if not applied.login_digest:
         return {}
+    environment = [{"name": LOGIN_TRANSPORT, "value": applied.password_login.transport}]
+    if "auth-token" not in applied.spec.options.extra:
+        environment.append({"name": TOKEN_PUBLIC_KEY, "value": f"{LOGIN_FOLDER}/{PUBLIC_KEY_FILE}"})
     container = {
         "name": PROXY_CONTAINER,
-        "env": [{"name": LOGIN_TRANSPORT, "value": applied.password_login.transport}],
+        "env": environment,
         "ports": [{"name": "login", "containerPort": LOGIN_PORT}],
         "volumeMounts": [{"name": "login", "mountPath": LOGIN_FOLDER, "readOnly": True}],
     }

@@ -34,7 +34,7 @@ def test_only_the_stats_page_has_an_inactivity_timeout() -> None:
 
 
 def test_every_listener_limits_unacknowledged_data() -> None:
-    sockets = [line for line in config() if line.startswith("bind ")]
+    sockets = [line for line in config() if line.startswith("bind ") and "abns@" not in line]
     assert len(sockets) == 15
     assert all("tcp-ut 120s" in line for line in sockets)
 

@@ -7,6 +7,7 @@ passwords to etcd.
 from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step, StoreKeys
 from etcd_operator.controllers.cluster.operations.tls.issuance import correct_secret_metadata, leaf_secret_steps
+from etcd_operator.controllers.cluster.resources.haproxy import PUBLIC_KEY_FILE
 from etcd_operator.controllers.cluster.resources.secrets import login_leaf, password_data, secret
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem
 from etcd_operator.controllers.cluster.state.clients import clients_by_name, has_certificate, refused_clients
@@ -23,7 +24,7 @@ from etcd_operator.controllers.cluster.state.trust import trusted_bundle
 from etcd_operator.core.etcd.config import TOKEN_KEY_FILE
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.pki.issuing import is_p256_key
+from etcd_operator.core.pki.issuing import is_p256_key, public_key
 from etcd_operator.core.problem import sentences
 
 
@@ -41,15 +42,22 @@ def create_token_key(state: ClusterState) -> Plan | None:
 
 def token_key_digest(state: ClusterState) -> str:
     """Return a digest of the stored token key, or "" if etcd could not use it."""
+    key = _token_key(state)
+    return digest({"key": key.hex()}) if key else ""
+
+
+def _token_key(state: ClusterState) -> bytes | None:
     key = state.observed.objects.secret_data(state.applied.names.token_key).get(TOKEN_KEY_FILE)
-    return digest({"key": key.hex()}) if key and is_p256_key(key) else ""
+    return key if key and is_p256_key(key) else None
 
 
 def sync_login_certificate(state: ClusterState) -> Plan | None:
-    """Issue and renew the proxy's certificate. Delete it once no proxy serves password logins."""
+    """Maintain the proxy's certificate and the public token key. Delete them once no proxy serves password logins."""
     observed, applied = state.observed, state.applied
     if applied.password_login.enabled:
-        return Plan.if_any(leaf_secret_steps(observed, applied, login_leaf(applied), {}))
+        key = _token_key(state)
+        extra = {PUBLIC_KEY_FILE: public_key(key)} if key else {}
+        return Plan.if_any(leaf_secret_steps(observed, applied, login_leaf(applied), extra))
     live = observed.objects.secrets.get(applied.names.login)
     if live is None or not is_owned(observed, live) or has_outdated_login(state):
         return None

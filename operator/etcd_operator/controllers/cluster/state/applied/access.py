@@ -1,6 +1,7 @@
 """The parts of access control that the `AppliedCluster` depends on. See `state.access_control` for the rest."""
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.controllers.cluster.resources.haproxy import PUBLIC_KEY_FILE
 from etcd_operator.controllers.cluster.resources.records import AccessRecord
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.trust import key_pair_problem
@@ -17,16 +18,16 @@ def initial_access_record(observed: Observation, running_spec: EtcdClusterSpec) 
 
 
 def login_certificate_digest(observed: Observation) -> str:
-    """Return a digest of the proxy's certificate and CAs for password logins, or "" if there are none yet.
+    """Return a digest of the proxy's certificate, CAs and token key for password logins, or "" if there are none yet.
 
     While the Secret is missing or invalid, this is the digest that the proxies have, so that they keep running.
     """
     data = observed.objects.secret_data(observed.names.login)
     certificate, bundle = data.get("tls.crt", b""), data.get("ca.crt", b"")
-    if not data or key_pair_problem(certificate, data.get("tls.key", b""), bundle):
+    if not data.get(PUBLIC_KEY_FILE) or key_pair_problem(certificate, data.get("tls.key", b""), bundle):
         deployment = observed.objects.deployments.get(observed.names.proxy)
         return deployment.template.annotations.get(LOGIN_DIGEST, "").partition("-")[2] if deployment else ""
-    return digest({"pem": (certificate + bundle).hex()})
+    return digest({"pem": (certificate + bundle + data[PUBLIC_KEY_FILE]).hex()})
 
 
 def password_login_problems(spec: EtcdClusterSpec) -> list[str]:
