@@ -207,8 +207,9 @@ async def endpoint(
         token_key = generate_key()
         (etcd.tls / "token" / TOKEN_KEY_FILE).write_bytes(token_key)
         member = etcd.add("m0")
+        extra = {"bcrypt-cost": 4, **extra_options}  # The tests log in hundreds of times.
         options = replace(
-            FAST_ELECTION_OPTIONS, signs_tokens=True, http_on_client_port=http_on_client_port, extra=extra_options
+            FAST_ELECTION_OPTIONS, signs_tokens=True, http_on_client_port=http_on_client_port, extra=extra
         )
         member.write(etcd.tls, initial_cluster=etcd.urls(), state="new", options=options)
         listen_on(member, MEMBER, ports)
@@ -462,6 +463,24 @@ async def test_write_is_not_repeated_when_its_member_fails(endpoint: Endpoint) -
         await asyncio.sleep(0.5)
         endpoint.member.kill()
         assert re.fullmatch("UNAVAILABLE .*502.*", await pending)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("extra_options", [{"auth-token-ttl": 1}])
+async def test_client_learns_that_it_must_log_in_again(endpoint: Endpoint) -> None:
+    expired = await endpoint.log_in()
+    await asyncio.sleep(2)
+    errors: Counter[str] = Counter()
+    async with endpoint.channel() as channel:
+        for token in [expired, FORGED_TOKEN] * 25:
+            errors[await call(channel, PUT, rpc.PutRequest(key=KEY.encode(), value=LARGE_VALUE), ("token", token))] += 1
+            renewal = rpc.LeaseStub(channel).LeaseKeepAlive(metadata=[("token", token)], timeout=30)
+            if token == expired:  # The proxy refuses the other token before the first message.
+                await renewal.write(rpc.LeaseKeepAliveRequest(ID=7))
+            errors[f"{(await renewal.code()).name} {await renewal.details()}"] += 1
+    assert errors == {"UNAUTHENTICATED etcdserver: invalid auth token": 100}
+    for token in (expired, FORGED_TOKEN):
+        assert "invalid auth token" in await endpoint.post("kv/put", {"key": ENCODED_KEY}, Authorization=token)
 
 
 @pytest.mark.slow

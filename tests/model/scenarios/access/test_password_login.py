@@ -10,9 +10,11 @@ import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Forbidden
+from etcd_operator.controllers.cluster.resources.login_filter import TOKEN_PUBLIC_KEY
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, LOGIN_DIGEST, ROTATE_CLIENT, Manifest, proxy_selector
 from etcd_operator.core.pki.inspection import inspect, signed_by
+from etcd_operator.core.pki.issuing import public_key
 from model.scenarios.access.test_access_control import (
     add_foreign_user,
     allows,
@@ -314,10 +316,23 @@ def test_only_the_passwords_of_clients_are_corrected(world: World) -> None:
 def test_members_restart_with_a_new_token_key(world: World) -> None:
     apply(world, GENERATED, members=3)
     previous, earlier = data(world, "a-token-key"), processes(world)
+    earlier_proxies = login_proxies(world)
     world.delete("Secret", "a-token-key")
     crash_after_each_write(world)
     assert data(world, "a-token-key") != previous
     assert not earlier & processes(world)
+    assert data(world, "a-login")["token.pub"] == public_key(*data(world, "a-token-key").values())
+    assert not earlier_proxies & login_proxies(world)
+
+
+def test_proxy_verifies_only_the_tokens_that_our_key_signs(world: World) -> None:
+    def verifies_tokens() -> bool:
+        return TOKEN_PUBLIC_KEY in json.dumps(world.store.get("Deployment", "a-proxy"))
+
+    apply(world, GENERATED)
+    assert verifies_tokens()
+    apply(world, GENERATED, options={"extra": {"auth-token": "simple"}})
+    assert not verifies_tokens()
 
 
 def test_renewal_replaces_the_proxy(world: World) -> None:

@@ -1,4 +1,4 @@
-"""Builds the configuration of the client proxy: HAProxy 2.6 or newer, in TCP mode except for password logins.
+"""Builds the configuration of the client proxy: HAProxy 2.6 or newer, in TCP mode.
 
 TLS passes through, except for password logins. The proxy holds no key that identifies an etcd user. It discovers
 members through DNS SRV records, so a membership change needs no reload. It checks etcd's /readyz (a linearizable read),
@@ -9,7 +9,7 @@ was closed. The kernel detects dead peers instead.
 """
 
 from etcd_operator.controllers.cluster.resources.auth_check import auth_check_rules
-from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_FILTER
+from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_FILTER, RESET_SCRIPT_FILE
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, MAX_MEMBERS, METRICS_PORT, Names
 
 #: Serves /haproxy_stats, /metrics, /livez and /readyz.
@@ -36,8 +36,8 @@ PUBLIC_KEY_FILE = "token.pub"
 LOGIN_FILES = {"ca.crt": "ca.crt", "tls.crt": "tls.crt", "tls.key": "tls.crt.key", PUBLIC_KEY_FILE: PUBLIC_KEY_FILE}
 #: A request to the endpoint for password logins is accepted only this long after a member has demanded a login.
 AUTH_CONFIRMATION_SECONDS = 5
-#: Anonymous callers must leave connections for the clients that have certificates.
-MAX_LOGIN_CONNECTIONS = MAX_FILE_DESCRIPTORS // 4
+#: Anonymous callers must leave connections for the clients that have certificates. A local hop doubles their cost.
+MAX_LOGIN_CONNECTIONS = MAX_FILE_DESCRIPTORS // 8
 
 #: How long members keep their addresses during a DNS outage. TLS detects an address that was reassigned.
 DNS_HOLD_PERIOD = "1h"
@@ -119,8 +119,12 @@ global
   # The default is one thread per node CPU. A single thread is sufficient and uses less CPU per request.
   nbthread 1
   hard-stop-after {HARD_STOP_SECONDS}s
+.if defined({LOGIN_TRANSPORT})
+  default-path config
+  lua-load {RESET_SCRIPT_FILE}
   # Some libraries open a stream for each watch. The default is 100.
   tune.h2.max-concurrent-streams 10000
+.endif
 
 defaults
   mode tcp
@@ -189,28 +193,33 @@ def _password_login(names: Names) -> str:
 """
     return f"""\
 .if defined({LOGIN_TRANSPORT})
-frontend password-login
-  mode http
+listen password-login
   maxconn {MAX_LOGIN_CONNECTIONS}
 .if streq("${{{LOGIN_TRANSPORT}}}",PlainText)
 {_bind(LOGIN_PORT)}
 .else
 {_bind(LOGIN_PORT, "ssl", certificate, "alpn http/1.1,h2")}
 .endif
+  filter lua.resets
+  server local abns@login-filter:{LOGIN_PORT} send-proxy-v2
+
+frontend login-filter
+  mode http
+  bind abns@login-filter:{LOGIN_PORT} accept-proxy
   http-request return status 503 unless {{ date,sub(proc.auth_confirmed_until) le 0 }} {{ nbsrv(login) gt 0 }}
 {LOGIN_FILTER}\
   use_backend login if is_grpc {{ path_end /Range /Watch /LeaseKeepAlive /Authenticate }}
   use_backend login-writes if is_grpc
   default_backend login-http
 
-# If a reused connection fails, HAProxy answers REFUSED_STREAM, and gRPC then repeats a write that etcd may have applied.
+# If a reused connection fails, HAProxy answers REFUSED_STREAM, and gRPC repeats a write that etcd may have applied.
 # A local connection for each write turns that answer into an error, without the cost of a TLS handshake.
 listen login-writes
   mode http
   option abortonclose
-  bind abns@login:{LOGIN_PORT} proto h2
+  bind abns@login-writes:{LOGIN_PORT} proto h2
   use_backend login
-  server local abns@login:{LOGIN_PORT} proto h2 max-reuse 0
+  server local abns@login-writes:{LOGIN_PORT} proto h2 max-reuse 0
 
 {_backend(names, "login", f"{to_member} alpn h2", options)}
 {_backend(names, "login-http", to_member, options)}

@@ -85,3 +85,37 @@ store conn_cur,gpt0,gpc0_rate({LOGIN_PERIOD_SECONDS}s),gpc1_rate({LOGIN_PERIOD_S
 
 #: The rules of the frontend. They define the ACL `is_grpc`.
 LOGIN_FILTER = _TOKEN_RULES + _LOGIN_RULES
+
+#: When a member fails, HAProxy resets its HTTP/2 streams with CANCEL, which ends a watch of etcd's Go client for good.
+#: This filter of the responses replaces that code with INTERNAL_ERROR (RFC 9113, section 6.4), after which it resumes.
+RESET_SCRIPT_FILE = "resets.lua"
+RESET_SCRIPT = """\
+local HEADER_BYTES, RESET_BYTES, RST_STREAM, INTERNAL_ERROR, CANCEL = 9, 13, 3, 2, 8
+local Resets = {id = "resets", flags = 0}
+Resets.__index = Resets
+
+function Resets:new() return setmetatable({next_frame = 0}, Resets) end
+
+function Resets:start_analyze(_, channel)
+  if channel:is_resp() then filter.register_data_filter(self, channel) end
+end
+
+-- Returns the number of bytes to forward. An incomplete frame header waits for more data.
+function Resets:tcp_payload(_, channel)
+  local length, offset = channel:input(), self.next_frame
+  while offset + HEADER_BYTES <= length do
+    local start = channel:data(offset, math.min(RESET_BYTES, length - offset))
+    if start:sub(1, 4) == "HTTP" then offset = math.maxinteger break end -- HTTP/1 has no frames.
+    local size, kind = string.unpack(">I3B", start)
+    if kind == RST_STREAM and #start < RESET_BYTES then break end
+    if kind == RST_STREAM and start:byte(RESET_BYTES) == CANCEL then
+      channel:set(string.char(INTERNAL_ERROR), offset + RESET_BYTES - 1, 1)
+    end
+    offset = offset + HEADER_BYTES + size
+  end
+  self.next_frame = math.max(offset - length, 0)
+  return math.min(offset, length)
+end
+
+core.register_filter("resets", Resets, function(class) return class end)
+"""
