@@ -17,6 +17,8 @@ RETRY_BACKOFF = Backoff(minimum=2.0, maximum=30.0)
 SLOW_FAILURE_FACTOR = 4
 #: A write whose retry is overdue by this long is no longer needed. Dropping it bounds the memory.
 ABANDONED_SECONDS = 600.0
+#: The API server's error for a dry run that would call a webhook with side effects.
+DRY_RUN_UNSUPPORTED = "does not support dry run"
 
 
 class Write(NamedTuple):

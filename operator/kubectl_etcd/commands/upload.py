@@ -16,6 +16,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL, EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.helper.protocol import Failed, parse_result
+from etcd_operator.core.helper.settings import rejection_advice
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import sentences
 from kubectl_etcd import terminal
@@ -84,7 +85,7 @@ def restore_file(
     )
     pod = upload_pod(cluster, upload, cluster.status.helpers)
     _check_admission(kubectl, claim, _CLAIM_ADVICE)
-    _check_admission(kubectl, pod, _POD_ADVICE)
+    _check_admission(kubectl, pod, rejection_advice("the EtcdCluster"))
     effects = consequences.of_file_restore(
         path, upload, safety_snapshot=safety_snapshot, allow_missing_checksum=allow_missing_checksum
     )

@@ -6,6 +6,7 @@ from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import AlarmKind, MemberReport, hex_id
+from etcd_operator.core.helper.pod import with_probes
 from etcd_operator.core.helper.settings import apply_settings, helper_settings
 from etcd_operator.core.kube.names import CLIENT_PORT, SERVING_LABEL, Manifest, Names, etcdctl_labels
 from etcd_operator.core.kube.pod_security import restricted_container
@@ -172,7 +173,7 @@ def client_pod(cluster: EtcdCluster, member: Pod, name: str) -> Manifest:
             "terminationGracePeriodSeconds": 0,
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
-            "containers": [container],
+            "containers": [with_probes(container)],
             "volumes": volumes,
         },
     }

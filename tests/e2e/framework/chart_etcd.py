@@ -67,8 +67,14 @@ spec:
           httpGet: {path: /readyz, port: 2379}
           periodSeconds: 1
           timeoutSeconds: 5
+        livenessProbe:
+          tcpSocket: {port: 2379}
+          failureThreshold: 30
+        resources:
+          requests: {cpu: 10m, memory: 32Mi}
         securityContext:
           allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
           capabilities: {drop: [ALL]}
         volumeMounts: [{name: data, mountPath: /data}, {name: jwt, mountPath: /jwt}]
       volumes: [{name: data, emptyDir: {}}, {name: jwt, secret: {secretName: legacy-jwt}}]

@@ -5,25 +5,35 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
+import yaml
 
+from devtools.project import ROOT
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.cluster.status import EtcdClusterStatus, HelpersStatus
 from etcd_operator.api.pods import HelperSpec
-from etcd_operator.api.store import Store
+from etcd_operator.api.store import BackupLocation, Store
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, resource_of
 from etcd_operator.controllers.cluster.execute.admission import check_replacement, run_check
 from etcd_operator.controllers.cluster.operations.common.steps import CheckDeletion, CheckReplacement
+from etcd_operator.controllers.cluster.operations.restore.relay_pod import relay_pod
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
+from etcd_operator.controllers.schedule.execute import RestoreAdmission
+from etcd_operator.controllers.schedule.resources import recorder_deployment
 from etcd_operator.core.backup.store_pod import StoreTask
+from etcd_operator.core.helper.pod import pod_of
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import Problem
 from etcd_operator.core.rejections import FailedWrites
 from etcd_operator.core.steps import Create
 from etcd_operator.runtime.executor import Executor
 from support.builders import make_applied
+from support.fakes.api import Api
 from support.fakes.context import make_context
+from support.pod_policies import ADMISSION_API, COMMON_RULES, PROBES_ERROR, pod_policy
+from support.schedules import schedule_observation
 
-ADMISSION_API = "admissionregistration.k8s.io/v1"
 POD_CREATION = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
 
 
@@ -167,6 +177,55 @@ async def test_full_quota_does_not_hide_an_admission_policy(tenant: Tenant, old:
         ADMISSION_API, "ValidatingAdmissionPolicyBinding", "validatingadmissionpolicybindings", spec=binding
     )
     await tenant.expect_rejection(old, tenant.pod(), "no new pods")
+
+
+async def enforce(tenant: Tenant, rules: dict[str, str]) -> None:
+    policy, binding = pod_policy(tenant.namespace, rules)
+    await tenant.create(ADMISSION_API, policy["kind"], "validatingadmissionpolicies", spec=policy["spec"])
+    await tenant.create(ADMISSION_API, binding["kind"], "validatingadmissionpolicybindings", spec=binding["spec"])
+
+
+async def check_restore(tenant: Tenant, member: Manifest) -> Problem | None:
+    """Run a schedule's dry run for the EtcdCluster `a`, which has this member."""
+    cluster = {"kind": "EtcdCluster", "metadata": {"name": "a", "namespace": tenant.namespace}}
+    cache: Any = Api()
+    cache.put(cluster)
+    cache.put({**member, "spec": {**member["spec"], "nodeName": "n"}})
+    observed = replace(schedule_observation(), cluster=EtcdClusterStatus(helpers=HelpersStatus(image="agent")))
+    executor = Executor(context=make_context(tenant.kube), raw=cluster, failed_writes=FailedWrites())
+    return await RestoreAdmission().check(executor, cache, observed)
+
+
+async def test_default_pods_pass_the_common_policies(tenant: Tenant, old: Manifest) -> None:
+    await enforce(tenant, COMMON_RULES)
+    unprobed = tenant.pod(containers=[{"name": "sidecar", "image": "s"}])
+    await tenant.expect_rejection(old, unprobed, PROBES_ERROR)
+
+    applied, store = make_applied(), {"volume": {"claimName": "backups"}}
+    location = BackupLocation.model_validate({"store": store, "name": "old"})
+    task = StoreTask(name="helper", store=location.store, arguments=("list",), settings=HelperSpec(), network=None)
+    installed = yaml.safe_load_all((ROOT / "deploy" / "install-namespaced.yaml").read_text())
+    for manifest in (
+        member_pod(replace(applied, spec=EtcdClusterSpec(), renderings={}), {"metadata": old["metadata"]}),
+        task.build_pod("agent", {}),
+        relay_pod(applied, location, image="agent", directory_id="d"),
+        recorder_deployment(schedule_observation().schedule, EtcdClusterSpec(), "https://a:2379", "agent", (), ""),
+        next(item for item in installed if item and item["kind"] == "Deployment"),
+    ):
+        spec = {**pod_of(manifest)["spec"], "serviceAccountName": "", "priorityClassName": ""}
+        metadata = {"name": "checked", "namespace": tenant.namespace}
+        await tenant.kube.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}, dry_run=True)
+    assert await check_restore(tenant, old) is None
+
+
+async def test_schedule_finds_a_policy_that_rejects_only_restores(tenant: Tenant, old: Manifest) -> None:
+    await enforce(tenant, {"pods must not choose their node": "!has(object.spec.nodeName)"})
+    pinned = tenant.pod()
+    pinned["spec"]["nodeName"] = "n"
+    await tenant.expect_rejection(old, pinned, "choose their node")
+    problem = await check_restore(tenant, old)
+    assert problem is not None
+    assert "pods must not choose their node" in problem.message
 
 
 async def test_full_quota_does_not_hide_an_unreachable_webhook(tenant: Tenant, old: Manifest) -> None:

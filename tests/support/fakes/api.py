@@ -67,12 +67,14 @@ class Api:
         summaries = map(summarize, await self.list(resource, namespace, **selection))
         return [summary for summary in summaries if summary is not None]
 
-    async def create(self, manifest: Manifest) -> Manifest:
+    async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         metadata, kind = manifest["metadata"], manifest["kind"]
         if kind in self.rejected_kinds:
             raise Invalid(status=422, reason="Invalid", message=self.rejected_kinds[kind])
         if (kind, metadata["namespace"], metadata["name"]) in self.objects:
             raise Conflict(status=409, reason="AlreadyExists", message="there is one")
+        if dry_run:
+            return manifest
         self.writes.append(f"create {kind} {metadata['name']}")
         return self.put(manifest)
 

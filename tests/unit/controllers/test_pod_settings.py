@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -28,7 +29,9 @@ from etcd_operator.controllers.cluster.resources.stateful_set import stateful_se
 from etcd_operator.controllers.cluster.state.applied.rendering import find_spec_problems
 from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
-from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
+from etcd_operator.controllers.schedule.plan.restore_admission import sample_staging_pod
+from etcd_operator.controllers.schedule.resources import recorder_deployment
+from etcd_operator.core.backup.store_access import StoreAccess, backup_settings_problems, store_access
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.protocol import REVISION_VARIABLE
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
@@ -40,6 +43,7 @@ from kubectl_etcd.model.uploads import Upload, upload_pod
 from kubectl_etcd.model.usage_pods import backup_pod, member_pod
 from support import backups
 from support.builders import live, make_applied, make_state, observation
+from support.schedules import schedule_observation
 
 LOCATION = BackupLocation.model_validate({"store": {"volume": {"claimName": "backups"}}, "name": "old"})
 S3_ACCESS = store_access(EtcdBackup.model_validate(backups.raw_backup()).spec.store, "old")
@@ -89,6 +93,11 @@ def key_restore_pod(applied: AppliedCluster, revision: int | None = None) -> Man
     source = RestoreSource(location=LOCATION.model_copy(update={"revision": revision}))
     run = build_run(restore, cluster_of(applied), source, "https://a:2379")
     return run.task.build_pod("i", {})
+
+
+def recorder_pod(applied: AppliedCluster) -> Manifest:
+    schedule = schedule_observation().schedule
+    return template_of(recorder_deployment(schedule, applied.spec, "https://a:2379", "i", (), ""))
 
 
 def usage_pod(applied: AppliedCluster) -> Manifest:
@@ -181,6 +190,72 @@ def test_platform_assigns_user_ids(name: str, template: Manifest) -> None:
     for context in (pod["spec"]["securityContext"], *(container["securityContext"] for container in containers(pod))):
         assert not context.keys() & {"runAsUser", "runAsGroup", "fsGroup"}
     assert pod["spec"]["securityContext"]["runAsNonRoot"]
+
+
+@pytest.mark.parametrize("name", [*PODS, "recorder"])
+def test_default_pod_passes_the_common_policies(name: str) -> None:
+    pod = {**PODS, "recorder": recorder_pod}[name](desired_with())
+    for container in pod["spec"]["containers"]:
+        assert container["livenessProbe"] != container["readinessProbe"]
+    for container in containers(pod):
+        assert container["resources"]["requests"].keys() == {"cpu", "memory"}
+        assert container["securityContext"]["readOnlyRootFilesystem"]
+        assert container["securityContext"]["capabilities"]["drop"] == ["ALL"]
+
+
+@pytest.mark.parametrize("name", HELPERS)
+def test_init_containers_have_no_probes_that_kubernetes_forbids(name: str) -> None:
+    for container in HELPERS[name](desired_with())["spec"].get("initContainers", ()):
+        assert "restartPolicy" in container or not any(field.endswith("Probe") for field in container)
+
+
+@pytest.mark.parametrize("name", [name for name in HELPERS if name != "recovery"])
+def test_no_liveness_probe_runs_during_a_task(name: str) -> None:
+    (container,) = HELPERS[name](desired_with())["spec"]["containers"]
+    assert container["livenessProbe"]["initialDelaySeconds"] > timedelta(days=365).total_seconds()
+
+
+def test_relay_is_ready_at_once_and_stays_ready_while_busy() -> None:
+    probe = HELPERS["relay"](desired_with())["spec"]["containers"][0]["readinessProbe"]
+    assert probe.get("initialDelaySeconds", 0) + probe["periodSeconds"] == 1
+    assert probe["failureThreshold"] > timedelta(days=365).total_seconds()
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {},
+        {"resources": RESOURCES, "image": {"pullPolicy": "Always", "pullSecrets": [{"name": "registry"}]}},
+        {"podTemplate": {"userIDs": "Platform", "metadata": {"labels": {"team": "a"}}, "spec": {"hostUsers": False}}},
+        {
+            "podTemplate": {
+                "spec": {
+                    "nodeSelector": {"pool": "a"},
+                    "tolerations": TOLERATIONS,
+                    "priorityClassName": "high",
+                    "containers": [{"name": "etcd", "securityContext": {"runAsGroup": 7}}],
+                }
+            },
+            "helpers": {"resources": RESOURCES, "podTemplate": {"spec": {"securityContext": {"runAsUser": 7}}}},
+        },
+    ],
+)
+def test_dry_run_of_a_schedule_matches_the_pod_of_a_restore(spec: Manifest) -> None:
+    def policy_inputs(pod: Manifest) -> object:
+        for container in containers(pod):
+            container["command"] = container["command"][0]
+            container["env"] = container["volumeMounts"] = None
+        # The API server treats an empty list like a missing one.
+        fields = {name: value for name, value in pod["spec"].items() if value != []}
+        fields["terminationGracePeriodSeconds"] = None
+        metadata = pod["metadata"]
+        return fields, metadata["name"], metadata["labels"], metadata["ownerReferences"][0]["kind"]
+
+    applied = desired_with(**spec)
+    real = staging_pod.build_staging_pod(applied, RESTORE, StoreAccess(env=()), replace(TARGET, node="n"))
+    cluster = EtcdCluster.model_validate({"metadata": {"name": "a"}, "spec": spec})
+    member = Pod({"metadata": {"name": "a-0"}, "spec": {"nodeName": "n"}})
+    assert policy_inputs(sample_staging_pod(cluster, member, "i")) == policy_inputs(real)
 
 
 @pytest.mark.parametrize("name", HELPERS)

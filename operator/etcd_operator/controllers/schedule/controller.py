@@ -15,7 +15,7 @@ from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
 from etcd_operator.clients.kube.restore_source import read_acceptances
-from etcd_operator.controllers.schedule.execute import ScheduleExecutor
+from etcd_operator.controllers.schedule.execute import RestoreAdmission, ScheduleExecutor
 from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_expiry, with_recorder
 from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
 from etcd_operator.controllers.schedule.plan.expiry import failed_expiry, is_expiry_due, plan_expiry
@@ -66,6 +66,7 @@ class ScheduleMemory(Memory):
     store: str = ""
     #: The monotonic time up to which the store is known to have all writes. None unless it should be recording.
     recorded_until: float | None = None
+    restore_admission: RestoreAdmission = field(default_factory=RestoreAdmission)
 
 
 class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
@@ -198,6 +199,8 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         memory.reported = RecorderState(recording=observed.recorder.recording, catalog=observed.recorder.catalog)
         memory.store = store
         self._measure_lag(memory, observed)
+        executor = ScheduleExecutor.of(self._context, memory, raw)
+        observed = replace(observed, restore_rejection=await memory.restore_admission.check(executor, reader, observed))
         return await self._with_acceptances(memory, reader, observed)
 
     async def _with_acceptances(self, memory: ScheduleMemory, reader: Reader, observed: Observation) -> Observation:
@@ -249,7 +252,7 @@ def _any_backup(namespace: str) -> Key:
 
 
 def _next_reconcile(observed: Observation, run_delay: float | None, *problems: Problem | None) -> Result:
-    delays = [run_delay, *(problem.requeue_after for problem in problems if problem)]
+    delays = [run_delay, *(problem.requeue_after for problem in (*problems, observed.restore_rejection) if problem)]
     if observed.expiry:
         delays.append(observed.expiry.poll_seconds)
     if (base_time := next_base_time(observed)) and base_time > observed.at:

@@ -98,6 +98,7 @@ def recorder_deployment(
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     container["startupProbe"] = startup_probe(PROGRESS_PORT)
     container["livenessProbe"] = liveness_probe(PROGRESS_PORT)
+    container["readinessProbe"] = {"tcpSocket": {"port": "progress"}, "periodSeconds": 5}
     pod = helper_pod(
         Purpose.RECORDER,
         schedule.metadata.name,

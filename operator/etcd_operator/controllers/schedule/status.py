@@ -38,7 +38,7 @@ def build_status(
         run_problem: Why a due run has not started.
         helper_problems: Those of the store's test, the recorder, the test of its segments and retention, in that order.
     """
-    pending = [problem for problem in helper_problems if problem]
+    pending = [problem for problem in (*helper_problems, observed.restore_rejection) if problem]
     pause = find_pause(observed)
     problem = _find_problem(observed, run_problem, pause) or next(
         (item for item in pending if not item.transient), None

@@ -98,6 +98,7 @@ class ScheduleReason(StrEnum):
     BACKUP_NOT_CREATED = "BackupNotCreated"
     DELETION_BLOCKED = "DeletionBlocked"
     RESTORE_NOT_TESTED = "RestoreNotTested"
+    POD_REJECTED = "PodRejected"
     NOT_RECORDING = "NotRecording"
     REPLAY_TEST_FAILED = "ReplayTestFailed"
     RETENTION_PAUSED = "RetentionPaused"

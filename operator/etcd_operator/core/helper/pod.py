@@ -23,6 +23,8 @@ from etcd_operator.core.kube.views import KubeObject
 AGENT_COMMAND = ("python3", "-m", "etcd_operator.agent")
 #: The kinds of objects that can be or create helper pods.
 HELPER_KINDS = ("Pod", "Job", "Deployment")
+#: The largest delay or threshold of a probe. It is never reached.
+PROBE_NEVER = 2**31 - 1
 
 
 class Purpose(StrEnum):
@@ -106,8 +108,22 @@ def helper_pod(
             "enableServiceLinks": False,
             **spec,
             **({"initContainers": init_containers} if init_containers else {}),
-            "containers": [main_container],
+            "containers": [with_probes(main_container)],
         },
+    }
+
+
+def with_probes(container: Manifest) -> Manifest:
+    """Add the probes that common admission policies require, unless the container has its own.
+
+    No probe can tell a busy task from one that hangs, so the liveness probe never starts, and the container never turns
+    unready again. Most tasks end before their first readiness probe, which would log a warning if it met their exit.
+    """
+    probe = {"exec": {"command": [container["command"][0], "--version"]}, "periodSeconds": 60, "timeoutSeconds": 30}
+    return {
+        "livenessProbe": {**probe, "initialDelaySeconds": PROBE_NEVER},
+        "readinessProbe": {**probe, "initialDelaySeconds": 30, "failureThreshold": PROBE_NEVER},
+        **container,
     }
 
 

@@ -11,7 +11,7 @@ from etcd_operator.api.pods import HelperSpec, PodTemplate
 from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items, merge
-from etcd_operator.core.kube.names import CUSTOM_RESOURCES, INHERITED_SETTINGS, SETTINGS_DIGEST, Manifest
+from etcd_operator.core.kube.names import CUSTOM_RESOURCES, INHERITED_SETTINGS, PURPOSE_LABEL, SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.pod_template import (
     container_patch,
     inherited_template,
@@ -25,6 +25,8 @@ from etcd_operator.core.kube.views import KubeObject
 HELPER_CONTAINER = "helper"
 #: The default CPU limit of containers that transfer a snapshot. A ResourceQuota on limits rejects a pod without one.
 CPU_LIMIT_CORES = 2
+#: The fields of a member's pod that let a helper run on the same node and write to the volume.
+MEMBER_POD_FIELDS = ("securityContext", "hostUsers", "tolerations")
 #: The environment variables that send the requests of the storage libraries through a proxy.
 PROXY_VARIABLES = re.compile(r"(?i:(https?|all)_proxy)")
 #: The volume names that the operator uses in helper pods. A user's template must not use them.
@@ -69,6 +71,35 @@ def layer_settings(base: HelperSpec, override: HelperSpec) -> HelperSpec:
     return HelperSpec(
         resources=base.resources if override.resources is None else override.resources,
         pod_template=layer_templates(base.pod_template, override.pod_template),
+    )
+
+
+def without_member_fields(settings: HelperSpec) -> HelperSpec:
+    """Drop what a pod on a member's volume must take from that member.
+
+    The pod must run where the volume is, and as the member's user, because etcd cannot read another user's files.
+    """
+    template = settings.pod_template
+    dropped = (*MEMBER_POD_FIELDS, "nodeSelector", "affinity", "topologySpreadConstraints")
+    spec = {name: value for name, value in template.spec.items() if name not in dropped}
+    spec["containers"] = [
+        {**container, "securityContext": {}} if container["name"] == HELPER_CONTAINER else container
+        for container in keyed_items(spec.get("containers"), "name")
+    ]
+    return HelperSpec(resources=settings.resources, pod_template=PodTemplate(metadata=template.metadata, spec=spec))
+
+
+def volume_resources(limits: Manifest | None = None) -> Manifest:
+    """Return the default resources of a container on a member's volume. Small requests let it fit on that node."""
+    limits = {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"} if limits is None else dict(limits)
+    return {"requests": {"cpu": "10m", "memory": "32Mi"}, **({"limits": limits} if limits else {})}
+
+
+def rejection_advice(owner: str) -> str:
+    """Return the action for a rejected helper pod. It names only what `spec.helpers` of `owner` can change."""
+    return (
+        f"Adjust that quota or policy for all pods with the label {PURPOSE_LABEL}. If it asks for resources, labels or "
+        f"annotations, set them in spec.helpers of {owner} instead."
     )
 
 

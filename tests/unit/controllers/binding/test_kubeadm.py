@@ -417,6 +417,7 @@ def test_agent_restarts_on_failure_and_pins_plan_digest() -> None:
     spec = agent_pod("n1", step.task, step.files, binding="ns/b", image="i", settings=HelperSpec())["spec"]
     assert spec["restartPolicy"] == "OnFailure"
     assert "activeDeadlineSeconds" not in spec
+    assert spec["containers"][0].keys() >= {"livenessProbe", "readinessProbe"}
     assert spec["containers"][0]["command"][-1] == f"--digest={step.task.digest(step.files)}"
 
 

@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.limits import POD_TEMPLATE_LIMIT
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.clients.kube.errors import TooLarge
+from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, TooLarge, Unavailable
 from etcd_operator.controllers.schedule import controller
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
 from etcd_operator.controllers.schedule.plan.store_check import store_check_task
@@ -117,7 +117,72 @@ def test_backup_is_created_on_schedule(world: World) -> None:
     assert world.too_old_gauge() == 0
 
 
+def start_member(world: World) -> None:
+    world.change("EtcdCluster", "a", {"status": {"observedGeneration": 1, "helpers": {"image": "operator:1"}}})
+    world.put({"kind": "Pod", "metadata": {"name": "a-0"}, "spec": {"nodeName": "n"}})
+
+
+def test_policy_against_the_pods_of_a_restore_is_reported_until_it_is_removed(world: World) -> None:
+    start_member(world)
+    world.reconcile(NOW)
+    assert world.get_condition("Ready")["status"] == "True"
+
+    world.rejected_kinds["Pod"] = "only Jobs are exempt"
+    world.finish()
+    assert world.reconcile().requeue_after == 60
+    degraded = world.get_condition("Degraded")
+    assert (degraded["status"], degraded["reason"]) == ("True", "PodRejected")
+    assert "only Jobs are exempt" in degraded["message"]
+
+    world.restart()
+    world.reconcile()
+    assert world.get_condition("Degraded") == degraded
+    world.reconcile(NOW + HALF_AN_HOUR)
+    assert len(world.backups()) == 2
+
+    world.rejected_kinds.clear()
+    world.reconcile(world.at + timedelta(minutes=1))
+    assert world.get_condition("Ready")["status"] == "True"
+    assert ("Pod", "ns", "a-0-restore") not in world.objects
+
+
+def test_pods_of_a_restore_are_checked_when_the_cluster_changes(world: World) -> None:
+    start_member(world)
+    world.reconcile()
+    world.rejected_kinds["Pod"] = "the label team is required"
+    world.change("EtcdCluster", "a", {"status": {"observedGeneration": 2}})
+    world.reconcile()
+    assert world.get_condition("Degraded")["reason"] == "PodRejected"
+    world.change("EtcdCluster", "a", {"status": None})
+    world.reconcile()
+    assert world.get_condition("Degraded")["status"] == "False"
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        Forbidden(status=403, reason="Forbidden", message='pods "a-0-restore" is forbidden: exceeded quota: pods'),
+        Invalid(status=400, reason="BadRequest", message='admission webhook "a" does not support dry run'),
+        Conflict(status=409, reason="AlreadyExists", message="a restore is running"),
+        Unavailable(status=500, reason="InternalError", message="failed calling webhook"),
+    ],
+    ids=str,
+)
+def test_inconclusive_dry_run_raises_no_alarm(world: World, error: KubeError, monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts = []
+
+    async def fail(manifest: Manifest, *, dry_run: bool) -> Manifest:
+        attempts.append(dry_run)
+        raise error
+
+    start_member(world)
+    monkeypatch.setattr(world, "create", fail)
+    world.reconcile()
+    assert (attempts, world.get_condition("Ready")["status"]) == ([True], "True")
+
+
 def test_steady_state_needs_no_requests(world: World) -> None:
+    start_member(world)
     world.reconcile(NOW)
     world.finish()
     world.reconcile()

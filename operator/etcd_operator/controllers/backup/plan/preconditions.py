@@ -9,11 +9,10 @@ from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
 from etcd_operator.core.helper.protocol import Failed
+from etcd_operator.core.helper.settings import rejection_advice
 from etcd_operator.core.helper.status import describe_start_problem, helper_status
 from etcd_operator.core.kube.names import BACKUP_ID
 from etcd_operator.core.problem import Problem, sentences
-
-_SETTINGS_HINT = "To change the pod, set spec.helpers in the EtcdCluster or in the EtcdBackup."
 
 
 def find_problem(observed: Observation) -> Problem | None:
@@ -95,7 +94,8 @@ def find_pod_problem(observed: Observation) -> Problem | None:
         event = next((event for event in observed.warnings if event.reason == "FailedCreate"), None)
         if event is None:
             return None
-        message = sentences(f"Job {event.name} cannot create its pod: {event.message}", _SETTINGS_HINT)
+        advice = rejection_advice("the EtcdCluster or the EtcdBackup")
+        message = sentences(f"Job {event.name} cannot create its pod: {event.message}", advice)
         return Problem(reason=BackupReason.POD_REJECTED, message=message)
     if isinstance(helper_status(pod), Failed):
         return None  # The pod has already failed, and is about to end.

@@ -12,11 +12,10 @@ from etcd_operator.clients.kube.errors import Forbidden, Invalid, KubeError
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.core.kube.names import TEMPLATE_HASH, Manifest
+from etcd_operator.core.rejections import DRY_RUN_UNSUPPORTED
 
 #: Delay before a rejected template is retried. The user may have changed an admission policy instead of the spec.
 TEMPLATE_RETRY_SECONDS = 60.0
-#: The API server's error for a dry run that would call a webhook with side effects.
-DRY_RUN_UNSUPPORTED = "does not support dry run"
 
 
 class TemplateCheck:

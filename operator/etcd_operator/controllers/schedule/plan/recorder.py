@@ -35,6 +35,7 @@ from etcd_operator.core.backup.restore_history import (
 )
 from etcd_operator.core.continuous.segments import Span, timeline_id_in
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
+from etcd_operator.core.helper.settings import rejection_advice
 from etcd_operator.core.helper.status import describe_start_problem
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import DIVERGED_TIMELINE, HELPER_FOR, SETTINGS_DIGEST
@@ -305,7 +306,7 @@ def _describe_recorder(observed: Observation) -> Problem:
         return not_recording(_describe_obstacle(observed.schedule, obstacle))
     if recorder.deployment and (failure := recorder.deployment.condition("ReplicaFailure")).status == "True":
         cause = f"Deployment {name} cannot create its pod: {failure.message[:MAX_CAUSE_CHARACTERS]}"
-        return not_recording(sentences(cause, "Adjust that quota or policy, or set spec.helpers.resources."))
+        return not_recording(sentences(cause, rejection_advice("the schedule")))
     if pod and not report and (cause := describe_start_problem(pod, recorder.warnings, observed.at)):
         return not_recording(cause)
     if not report and (setup := describe_setup(pod, recorder.warnings, observed.at)):

@@ -25,6 +25,7 @@ from etcd_operator.core.etcd.model import version_key
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.core.kube.warning_events import WarningEvent
+from etcd_operator.core.problem import Problem
 
 #: How far the API server's clock can be ahead of the operator's.
 MAX_CLOCK_SKEW = timedelta(minutes=10)
@@ -156,6 +157,8 @@ class Observation:
     #: The deletion of expired orphaned backups if it can run now, and the pod of such a deletion.
     expiry: StoreRun | None = None
     expiry_pod: Pod | None = None
+    #: Why the API server would not admit the pods of a restore.
+    restore_rejection: Problem | None = None
 
     @property
     def is_suspended(self) -> bool:

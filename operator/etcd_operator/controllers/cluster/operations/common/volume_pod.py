@@ -6,29 +6,22 @@ agent image, which contains `etcd_operator.agent`.
 
 from collections.abc import Collection, Sequence
 
-from etcd_operator.api.pods import HelperSpec, PodTemplate
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster, owned_metadata
 from etcd_operator.controllers.cluster.resources.stateful_set import stateful_set
 from etcd_operator.core.helper.pod import Purpose, agent_container, helper_container, helper_pod
 from etcd_operator.core.helper.settings import (
-    CPU_LIMIT_CORES,
-    HELPER_CONTAINER,
+    MEMBER_POD_FIELDS,
     apply_settings,
     helper_settings,
     settings_digest,
+    volume_resources,
+    without_member_fields,
 )
-from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import SETTINGS_DIGEST, Manifest, helper_labels
 
 LOG_READER_CONTAINER = "read-log"
 CLEANUP_CONTAINER = "clean"
 SMALL_LIMITS = {"cpu": "1", "memory": "128Mi"}
-_DEFAULT_LIMITS = {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"}
-#: The fields of a member's pod that let a helper run on the same node and write to the volume.
-_INHERITED_POD_FIELDS = ("securityContext", "hostUsers", "tolerations")
-#: The user's helper settings cannot override these fields. The helper must run where the volume is, and as the member's
-#: user, because etcd cannot read another user's files.
-_MEMBER_FIELDS = (*_INHERITED_POD_FIELDS, "nodeSelector", "affinity", "topologySpreadConstraints")
 
 
 def helper_metadata(applied: AppliedCluster, name: str, purpose: Purpose) -> Manifest:
@@ -39,22 +32,14 @@ def helper_metadata(applied: AppliedCluster, name: str, purpose: Purpose) -> Man
 
 def with_volume_settings(applied: AppliedCluster, pod: Manifest, *, skip_containers: Collection[str] = ()) -> Manifest:
     """Apply the user's settings to a pod on a member's volume, except those that must match the member's pod."""
-    settings = helper_settings(applied.spec)
-    template = settings.pod_template
-    spec = {name: value for name, value in template.spec.items() if name not in _MEMBER_FIELDS}
-    spec["containers"] = [
-        {**container, "securityContext": {}} if container["name"] == HELPER_CONTAINER else container
-        for container in keyed_items(spec.get("containers"), "name")
-    ]
-    settings = HelperSpec(resources=settings.resources, pod_template=PodTemplate(metadata=template.metadata, spec=spec))
-    return apply_settings(pod, settings, skip_containers=skip_containers)
+    return apply_settings(pod, without_member_fields(helper_settings(applied.spec)), skip_containers=skip_containers)
 
 
 def volume_pod_spec(applied: AppliedCluster, member: str, node: str = "") -> Manifest:
     """Return pod spec fields with the member's claim as `data`. If `node` is "", the scheduler chooses."""
     member_spec = stateful_set(applied)["spec"]["template"]["spec"]
     return {
-        **{key: member_spec[key] for key in ("imagePullSecrets", *_INHERITED_POD_FIELDS) if key in member_spec},
+        **{key: member_spec[key] for key in ("imagePullSecrets", *MEMBER_POD_FIELDS) if key in member_spec},
         **({"nodeName": node} if node else _node_constraints(member_spec)),
         "terminationGracePeriodSeconds": 1,
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": applied.names.claim(member)}}],
@@ -91,7 +76,7 @@ def etcd_container(applied: AppliedCluster) -> Manifest:
 
 
 def volume_agent_container(
-    applied: AppliedCluster, name: str, image: str, arguments: Sequence[str], limits: Manifest = _DEFAULT_LIMITS
+    applied: AppliedCluster, name: str, image: str, arguments: Sequence[str], limits: Manifest | None = None
 ) -> Manifest:
     """Build a container that runs the agent on the member's volume."""
     return agent_container(name, image, arguments, **_container_fields(etcd_container(applied), limits))
@@ -100,14 +85,13 @@ def volume_agent_container(
 def volume_etcd_container(applied: AppliedCluster, name: str, command: Sequence[str]) -> Manifest:
     """Build a container that runs a program from the etcd image on the member's volume, with the member's limits."""
     etcd = etcd_container(applied)
-    fields = _container_fields(etcd, etcd["resources"].get("limits"))
+    fields = _container_fields(etcd, etcd["resources"].get("limits", {}))
     return helper_container(name, etcd["image"], command, imagePullPolicy=etcd["imagePullPolicy"], **fields)
 
 
 def _container_fields(etcd: Manifest, limits: Manifest | None) -> Manifest:
     return {
-        # Small requests let the pod fit on the member's node.
-        "resources": {"requests": {"cpu": "10m", "memory": "32Mi"}, **({"limits": dict(limits)} if limits else {})},
+        "resources": volume_resources(limits),
         "securityContext": etcd["securityContext"],
         "volumeMounts": [next(mount for mount in etcd["volumeMounts"] if mount["name"] == "data")],
     }

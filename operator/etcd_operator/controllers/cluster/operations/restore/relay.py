@@ -71,9 +71,9 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:
 
 
 def _is_node_unreachable(pod: Pod, now: datetime) -> bool:
-    """Whether the relay's node is lost. The pod has no readiness probe, so only a lost node makes it unready."""
+    """Whether the relay's node is lost. The pod then turns unready, but its container's status does not change."""
     since = pod.condition("Ready").changed_at
-    is_lost = pod.container(RELAY_CONTAINER).started and not is_serving(pod, RELAY_CONTAINER)
+    is_lost = pod.container(RELAY_CONTAINER).ready and not is_serving(pod, RELAY_CONTAINER)
     return is_lost and since is not None and now - pod.plausible_time(since, now) > RELAY_NODE_TIMEOUT
 
 

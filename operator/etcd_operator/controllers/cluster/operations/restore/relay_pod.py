@@ -11,7 +11,7 @@ from etcd_operator.api.store import BackupLocation
 from etcd_operator.controllers.cluster.operations.common.volume_pod import helper_metadata
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, secret_files, store_access, with_revision
-from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
+from etcd_operator.core.helper.pod import PROBE_NEVER, Purpose, agent_container, helper_pod
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, RELAY_PORT, RELAY_VARIABLE
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, apply_settings, helper_settings
 from etcd_operator.core.kube.names import Manifest
@@ -36,6 +36,7 @@ def relay_pod(applied: AppliedCluster, location: BackupLocation, *, image: str, 
         env=[*pod_env, *store.env, *relay.env],
         ports=[{"name": "relay", "containerPort": RELAY_PORT}],
         startupProbe={"tcpSocket": {"port": "relay"}, "periodSeconds": 1, "failureThreshold": 300},
+        readinessProbe={"tcpSocket": {"port": "relay"}, "periodSeconds": 1, "failureThreshold": PROBE_NEVER},
         resources={
             "requests": {"cpu": "10m", "memory": "64Mi"},
             "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"},

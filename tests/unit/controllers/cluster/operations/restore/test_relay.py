@@ -144,11 +144,17 @@ def test_relay_is_deleted_when_restore_is_canceled() -> None:
 
 def test_relay_on_unresponsive_node_is_deleted() -> None:
     unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
-    observed = with_relay(
-        status={**READY, "conditions": [unready], "containerStatuses": [{"name": "relay", "started": True}]}
-    )
+    container = {"name": "relay", "started": True, "ready": True}
+    observed = with_relay(status={**READY, "conditions": [unready], "containerStatuses": [container]})
     assert not planned_deletions(observed)
     assert planned_deletions(replace(observed, at=NOW + timedelta(minutes=2))) == [f"Pod {RELAY}"]
+
+
+def test_relay_that_started_late_is_kept_until_its_first_readiness_probe() -> None:
+    unready = {"type": "Ready", "status": "False", "lastTransitionTime": f"{NOW:%Y-%m-%dT%H:%M:%SZ}"}
+    container = {"name": "relay", "started": True, "ready": False}
+    observed = with_relay(status={**READY, "conditions": [unready], "containerStatuses": [container]})
+    assert not planned_deletions(replace(observed, at=NOW + timedelta(minutes=2)))
 
 
 def test_idle_relay_is_deleted_while_paused() -> None:
