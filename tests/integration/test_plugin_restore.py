@@ -102,7 +102,7 @@ def test_upload_can_meet_the_limits_of_the_namespace(plugin: Plugin, kubectl: Ku
     assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi", "--storage-class=UPPER"), "storageClassName")
     helpers = {"helpers": {"resources": {"limits": {"cpu": "1"}}}}
     kubectl.ok("patch", "etcdcluster/a", "--type=merge", "-p", json.dumps({"spec": helpers}))
-    assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi"), "set spec.helpers")
+    assert_one_line_error(plugin.try_run(*command, "--storage-size=20Gi"), "set them in spec.helpers")
     assert kubectl.ok("get", "pods,pvc,etcdrestores", "-o", "name") == ""
 
     kubectl.ok("patch", "etcdcluster/a", "--type=merge", "-p", json.dumps({"spec": {"helpers": None}}))

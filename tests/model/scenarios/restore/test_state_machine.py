@@ -43,8 +43,8 @@ class CrashingApi(Api):
             self.writes_until_crash -= 1
         return self.writes_until_crash == 0
 
-    async def create(self, manifest: Manifest) -> Manifest:
-        return await self._write_or_crash(super().create(manifest))
+    async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
+        return await self._write_or_crash(super().create(manifest, dry_run=dry_run))
 
     async def patch(
         self, resource: Resource, namespace: str, name: str, patch: Manifest, *, subresource: str = ""

@@ -67,6 +67,14 @@ def test_rejected_pod_is_reported_on_the_backup_and_its_schedule() -> None:
     assert world.reconcile().requeue_after == 5.0
 
 
+def test_advice_for_a_rejected_pod_covers_restores_and_names_no_refused_field() -> None:
+    world = started()
+    warn(world, "FailedCreate", "a startup probe is required")
+    advice = world.status["message"].partition("is required")[2]
+    assert "for all pods with the label externaletcd.io/purpose" in advice
+    assert "If it asks for resources, labels or annotations, set them in spec.helpers" in advice
+
+
 def test_backup_that_may_have_written_data_is_not_pending() -> None:
     world = started()
     change(world, "Job", {"status": {"failed": 1}})
