@@ -10,6 +10,7 @@ import os
 import pkgutil
 import signal
 import sys
+import time
 import traceback
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
@@ -17,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
+from etcd_operator.core.helper.protocol import LINGER_VARIABLE, ErrorCode, Failed, Succeeded
 
 #: Default of Container.terminationMessagePath (core/v1).
 TERMINATION_LOG = Path("/dev/termination-log")
@@ -103,6 +104,8 @@ def _build_parser() -> argparse.ArgumentParser:
     configure = add("configure-apiserver", "apiserver.main:main", "Set the etcd flags of this node's kube-apiserver.")
     configure.add_argument("folder", type=Path, help="Directory with the task and the certificate files.")
     configure.add_argument("--digest", default="", help="Expected digest of the task and the certificate files.")
+    hold = add("hold", "apiserver.hold:main", "Keep the pod of configure-apiserver running until its result is read.")
+    hold.add_argument("digest", help="Digest of that task.")
     return parser
 
 
@@ -156,6 +159,7 @@ if __name__ == "__main__":
     exit_code = main(sys.argv[1:])
     sys.stdout.flush()
     sys.stderr.flush()
+    time.sleep(float(os.environ.get(LINGER_VARIABLE, "0")))
     # Skip the interpreter's shutdown. A store library thread that returns during it would abort the process, so
     # finished work would count as failed (github.com/PyO3/pyo3-async-runtimes/issues/40).
     os._exit(exit_code)

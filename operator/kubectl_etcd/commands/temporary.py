@@ -1,14 +1,15 @@
 """Creates objects that exist only while a command runs."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from copy import deepcopy
 from typing import Any
 
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
-from etcd_operator.core.helper.protocol import Failed, Succeeded, parse_result
-from etcd_operator.core.helper.status import helper_status
+from etcd_operator.core.helper.protocol import LINGER_VARIABLE, Failed, Succeeded, parse_result
+from etcd_operator.core.helper.status import helper_status, last_outcome
 from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
@@ -19,6 +20,8 @@ from kubectl_etcd.errors import CommandError
 
 #: Includes the time to provision a volume and to pull the image.
 POD_START_TIMEOUT_SECONDS = 300
+#: How long the agent waits for the plugin to read its log. Some clusters delete a finished pod at once.
+_LINGER_SECONDS = 60
 
 
 def create_temporary(cleanup: ExitStack, kubectl: Kubectl, manifest: Manifest) -> None:
@@ -55,7 +58,7 @@ def run_agent(
 
     Args:
         policy: The pod's NetworkPolicy.
-        on_last_line: Receives the last line of the log while the pod runs.
+        on_last_line: Receives each of the last lines of the log while the pod runs.
         outcome, advice: See `wait_until_started`.
     """
     name = pod["metadata"]["name"]
@@ -64,17 +67,36 @@ def run_agent(
         if policy:
             with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
                 create_temporary(cleanup, kubectl, _of_plugin(policy))
-        create_temporary(cleanup, kubectl, _of_plugin(pod))
+        create_temporary(cleanup, kubectl, _of_plugin(_lingering(pod)))
         wait_until_started(kubectl, name, STORE_CONTAINER, outcome=outcome, advice=advice)
-        while not isinstance(status := helper_status(Pod(kubectl.manifest("get", "pod", name))), Succeeded):
-            if isinstance(status, Failed):
-                raise CommandError(status.message)
-            with suppress(KubectlError):
-                on_last_line(kubectl.run(*read_log, "--tail=1"))
-            time.sleep(changes.POLL_SECONDS)
+        status = _wait_for_result(kubectl, name, read_log, on_last_line)
+        if isinstance(status, Failed):
+            raise CommandError(status.message)
         if field not in status.result:
             raise CommandError(f"Pod {name} reported no result. Check that its image has the version of this plugin.")
         return status.result[field], kubectl.run(*read_log)
+
+
+def _lingering(pod: Manifest) -> Manifest:
+    """Keep the pod from finishing when its agent has a result, or is killed."""
+    pod = deepcopy(pod)
+    pod["spec"]["restartPolicy"] = "OnFailure"
+    pod["spec"]["containers"][0]["env"].append({"name": LINGER_VARIABLE, "value": str(_LINGER_SECONDS)})
+    return pod
+
+
+def _wait_for_result(
+    kubectl: Kubectl, name: str, read_log: Sequence[str], on_last_line: Callable[[str], None]
+) -> Succeeded | Failed:
+    while (result := last_outcome(Pod(kubectl.manifest("get", "pod", name)))) is None:
+        with suppress(KubectlError):
+            # One more line follows the result.
+            for line in kubectl.run(*read_log, "--tail=2").splitlines():
+                if printed := parse_result(line):
+                    return printed
+                on_last_line(line)
+        time.sleep(changes.POLL_SECONDS)
+    return result
 
 
 def _of_plugin(manifest: Manifest) -> Manifest:

@@ -185,6 +185,7 @@ def test_unready_api_server_is_rolled_back_while_others_serve(etcd: Etcd, tenant
         tenant.local.exec(NODES[1], ["nft", "delete", "table", "inet", "fault"])
     kubeconfig = str(tenant.local.kubeconfig)
     etcd.cluster.kubectl("--kubeconfig", kubeconfig, "-n", "kube-system", "delete", "pod", f"external-etcd-{NODES[1]}")
+    kill_operator(etcd.cluster)  # It would remember a failed agent that is deleted this soon, and delay the retry.
     wait_reason(etcd, "Bound", servers)
 
 

@@ -45,6 +45,7 @@ class BindingExecutor(Executor):
             case StartAgent():
                 await self._start_agent(step)
             case DeleteAgent():
+                self.control_planes.forget_agent(self.observed.binding, step.pod.name)
                 await self._target.delete(PODS, KUBE_SYSTEM, step.pod.name, uid=step.pod.uid)
             case DeleteAgentSecret():
                 await self._target.delete(SECRETS, KUBE_SYSTEM, step.name)

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.core.apiserver.task import AGENT_BINDING_ANNOTATION, BOUND_BY, KUBERNETES_DIR, TASK_FILE, Task
-from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, purpose_labels
+from etcd_operator.core.helper.pod import AGENT_COMMAND, Purpose, agent_container, helper_pod, purpose_labels
 from etcd_operator.core.helper.settings import apply_settings, settings_digest
 from etcd_operator.core.kube.names import GROUP, SETTINGS_DIGEST, Manifest
 
@@ -77,7 +77,14 @@ def agent_pod(
     }
     container = _container(image, digest, capabilities)
     pod = helper_pod(Purpose.NODE_AGENT, digest, metadata=metadata, spec=spec, containers=[container])
-    return apply_settings(pod, settings)
+    return _with_hold(apply_settings(pod, settings), digest)
+
+
+def _with_hold(pod: Manifest, digest: str) -> Manifest:
+    """Add a container that outlives the agent. The target cluster may delete a completed pod before the next poll."""
+    containers = pod["spec"]["containers"]
+    hold = {**containers[0], "name": "hold", "command": [*AGENT_COMMAND, "hold", digest], "volumeMounts": []}
+    return {**pod, "spec": {**pod["spec"], "containers": [*containers, hold]}}
 
 
 def _container(image: str, digest: str, capabilities: list[str]) -> Manifest:

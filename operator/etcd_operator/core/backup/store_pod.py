@@ -13,7 +13,7 @@ from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod, 
 from etcd_operator.core.helper.progress import PROGRESS_POLL_SECONDS, Stage, TaskProgress, allow_progress_reads
 from etcd_operator.core.helper.protocol import Failed, Succeeded
 from etcd_operator.core.helper.settings import CPU_LIMIT_CORES, HELPER_CONTAINER, apply_settings
-from etcd_operator.core.helper.status import container_failure, describe_start_problem, helper_status, task_containers
+from etcd_operator.core.helper.status import describe_start_problem, last_outcome
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import HELPER_FOR, SETTINGS_DIGEST, STORE_POD_LABEL, Manifest
@@ -167,12 +167,7 @@ class StoreRun:
     @property
     def result(self) -> Succeeded | Failed | None:
         """The outcome of the last attempt that has ended, or None if there is none."""
-        if (pod := self._current_pod) is None:
-            return None
-        if isinstance(status := helper_status(pod), Succeeded | Failed):
-            return status
-        exits = (container.last_exit for container in reversed(task_containers(pod)))
-        return next((container_failure(state) for state in exits if state and state.exit_code), None)
+        return last_outcome(self._current_pod) if self._current_pod else None
 
     def describe_problem(self, now: datetime) -> str:
         """Return why the task has not succeeded, or "" if it has or is proceeding normally."""

@@ -40,6 +40,8 @@ PRUNE_VARIABLE: Final = "BACKUP_PRUNE"
 RELAY_VARIABLE: Final = "BACKUP_RELAY"
 #: The mounted Secret with age identities as JSON: its name in `secret`, and its directory in `folder`.
 IDENTITY_VARIABLE: Final = "BACKUP_IDENTITY"
+#: The seconds for which the agent keeps running after it has printed its result, so that its log can still be read.
+LINGER_VARIABLE: Final = "LINGER_SECONDS"
 
 #: The agent's exit codes after a failure. A Job retries only after `EXIT_RETRYABLE`.
 EXIT_RETRYABLE: Final = 1

@@ -64,6 +64,14 @@ def helper_status(pod: Pod, container: str | None = None) -> Pending | Running |
     return Running(_waiting_message(pod)) if has_started(pod) else Pending(_waiting_message(pod))
 
 
+def last_outcome(pod: Pod) -> Succeeded | Failed | None:
+    """Return the outcome of the last attempt that has ended, even if the kubelet has started another one."""
+    if isinstance(status := helper_status(pod), Succeeded | Failed):
+        return status
+    exits = (container.last_exit for container in reversed(task_containers(pod)))
+    return next((container_failure(state) for state in exits if state and state.exit_code), None)
+
+
 def task_containers(pod: Pod) -> list[ContainerStatus]:
     """Return the statuses of the operator's containers in run order. Without `TASK_CONTAINERS`, return all statuses."""
     names = pod.annotations.get(TASK_CONTAINERS)

@@ -280,3 +280,80 @@ def test_rollout_finishes_after_crash_at_any_write(
             break
         assert scenario.secrets() == []
     assert write_index > 3 * len(NODES), "too few writes were exercised"
+
+
+class TenantWithCleaner(Tenant):
+    """Deletes each pod as soon as all of its containers have exited. Any further container runs for one more tick."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.runs = 0
+        self.result = Result(result="Applied")
+
+    def tick(self) -> None:
+        for node, pod in self.agents().items():
+            if pod.get("status"):
+                del self.objects["Pod", KUBE_SYSTEM, agent_name(node)]
+        super().tick()
+
+    def _end(self, node: str, pod: Manifest) -> None:
+        self.runs += 1
+        super()._end(node, pod)
+        status = self.agents()[node]["status"]
+        status["phase"] = "Running"
+        terminated = status["containerStatuses"][0]["state"]["terminated"]
+        terminated["message"] = Succeeded(self.result.model_dump(by_alias=True)).to_json()
+        if len(pod["spec"]["containers"]) == 1:
+            del self.objects["Pod", KUBE_SYSTEM, agent_name(node)]
+
+
+def after_reconciles(count: int) -> StopCondition:
+    counter = itertools.count()
+    return lambda _: next(counter) == count
+
+
+def test_each_agent_runs_once_despite_a_cleaner(monkeypatch: pytest.MonkeyPatch) -> None:
+    tenant = TenantWithCleaner()
+    scenario = Scenario(monkeypatch=monkeypatch, tenant=tenant)
+    create_binding(scenario)
+    scenario.run_operator(CrashPoint(), after_reconciles(40))
+    assert is_bound(scenario)
+    assert tenant.runs == len(NODES)
+
+
+def test_agents_are_replaced_despite_a_cleaner(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = Scenario(monkeypatch=monkeypatch, tenant=TenantWithCleaner())
+
+    def change_when_bound(scenario: Scenario) -> bool:
+        if is_bound(scenario):
+            switch_to_member_endpoints(scenario)
+        return is_bound_to_members(scenario)
+
+    create_binding(scenario)
+    scenario.run_operator(CrashPoint(), change_when_bound)
+
+
+def test_failed_agent_is_reported_and_not_repeated_despite_a_cleaner(monkeypatch: pytest.MonkeyPatch) -> None:
+    tenant = TenantWithCleaner()
+    tenant.result = Result(result="Refused", reason="AgentFailed", message="The disk is full.")
+    scenario = Scenario(monkeypatch=monkeypatch, tenant=tenant)
+    create_binding(scenario)
+    scenario.run_operator(CrashPoint(), after_reconciles(20))
+    assert "The disk is full." in scenario.host.named("ApiServerBinding", "b")["status"]["message"]
+    assert tenant.runs == 1
+
+
+def test_failed_agent_is_repeated_when_its_completed_pod_is_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = Scenario(monkeypatch=monkeypatch)
+
+    def fail_and_delete_first_agent(scenario: Scenario) -> bool:
+        agent = scenario.tenant.agents().get("n1", {})
+        if agent.get("status") and (step := next(steps, None)) == "fail":
+            agent["status"]["containerStatuses"][0]["state"]["terminated"]["message"] = ""
+        elif agent.get("status") and step == "delete":
+            del scenario.tenant.objects["Pod", KUBE_SYSTEM, agent_name("n1")]
+        return is_bound(scenario)
+
+    steps = iter(("fail", "wait", "delete"))
+    create_binding(scenario)
+    scenario.run_operator(CrashPoint(), fail_and_delete_first_agent)

@@ -19,6 +19,7 @@ from etcd_operator.clients.kube.errors import Forbidden, KubeError, TooLarge, Un
 from etcd_operator.clients.kube.kubeconfig import KubeconfigError
 from etcd_operator.clients.kube.resources import CONFIGMAPS, NAMESPACES, NODES, PODS, SECRETS, Resource
 from etcd_operator.controllers.binding.observe.target_objects import InvalidObjectError, known_fields
+from etcd_operator.controllers.binding.plan.kubeadm import agent_result
 from etcd_operator.controllers.binding.resources import (
     AGENT_FENCE_ANNOTATION,
     AGENT_LABELS,
@@ -62,6 +63,8 @@ MAX_HEARTBEAT_LOG_BYTES = 4 * KIB
 class _CachedClient:
     kubeconfig: bytes = field(repr=False)
     kube: Kube
+    #: The last state of each node's finished agent, by the pod's name.
+    agents: dict[str, Pod] = field(default_factory=dict)
 
 
 class ControlPlanes:
@@ -119,6 +122,10 @@ class ControlPlanes:
         """Return the client that made this reconcile's observation. Reconciles of one binding never overlap."""
         return self._clients[binding.metadata.namespace, binding.metadata.name].kube
 
+    def forget_agent(self, binding: ApiServerBinding, name: str) -> None:
+        """Stop reporting an agent that the operator deletes. See `_with_finished_agents`."""
+        self._clients[binding.metadata.namespace, binding.metadata.name].agents.pop(name, None)
+
     async def observe(self, binding: ApiServerBinding) -> ControlPlane | Problem:
         """Read the control plane, or return why it cannot be read."""
         target = binding.spec.target.kubeadm
@@ -128,7 +135,8 @@ class ControlPlanes:
             return kube
         try:
             async with asyncio.timeout(READ_TIMEOUT_SECONDS):
-                plane = await self._read(kube, target)
+                finished = self._clients[binding.metadata.namespace, binding.metadata.name].agents
+                plane = _with_finished_agents(await self._read(kube, target), finished)
                 migration = binding.migration
                 if migration is None or migration.stage != "Standby":
                     return plane
@@ -190,6 +198,20 @@ class ControlPlanes:
             except Forbidden as error:
                 log.info("control_plane.host_unknown", error=error.message)
         return self._cached_host_uid
+
+
+def _with_finished_agents(plane: ControlPlane, finished: dict[str, Pod]) -> ControlPlane:
+    """Fill in the finished agents that someone else has deleted, and update `finished`.
+
+    A failed agent is kept only if it vanishes as soon as its pod completes. A later deletion asks for a retry.
+    """
+    known = {name: finished.pop(name) for name in list(finished)}
+    nodes = tuple(replace(node, agent=node.agent or known.get(agent_name(node.name))) for node in plane.nodes)
+    for agent in filter(None, (node.agent for node in nodes)):
+        last = known.get(agent.name) if agent.is_terminating else agent
+        if last and has_finished(last) and (agent_result(last).succeeded or not last.is_finished):
+            finished[agent.name] = last
+    return replace(plane, nodes=nodes)
 
 
 async def _with_heartbeat(kube: Kube, node: ControlPlaneNode) -> ControlPlaneNode:
