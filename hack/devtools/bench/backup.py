@@ -108,12 +108,12 @@ def measure(cluster: kube.Cluster, *, mib: int, time_pod_startup: Callable[[], f
             puts.phase = "backup"
             backup_seconds, status = _time_backup(cluster, store)
             puts.phase = "after"
+            memory = _peak_memory(cluster)  # The pod of a volume store is soon deleted.
         size = snapshot.stat().st_size
         compressed = _compress(snapshot)
         single_restore_seconds = _time_baseline_restore(compressed, 1)
         triple_restore_seconds = _time_baseline_restore(compressed, 3)
         compressed.unlink()
-        memory = _peak_memory(cluster)
         restore_phases, write_gap_seconds = _time_restore(cluster, store)
     restore_seconds = sum(restore_phases.values())
     return Report(

@@ -14,8 +14,9 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.connection import Connection
 from etcd_operator.clients.kube.decoding import OBJECT_BUDGET
 from etcd_operator.clients.kube.errors import TooLarge
-from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, ETCDCLUSTERS, STATEFULSETS, Resource
+from etcd_operator.clients.kube.resources import CONFIGMAPS, DEPLOYMENTS, ETCDCLUSTERS, PODS, STATEFULSETS, Resource
 from etcd_operator.core.budget import MIB, Budget
+from etcd_operator.core.helper.pod import Purpose, agent_container, helper_pod
 from etcd_operator.core.kube.names import CLUSTER_LABEL, Manifest, object_labels
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.watches import workarounds
@@ -85,6 +86,34 @@ async def test_cache_follows_changes_without_requests(proxy: FaultyProxy, kube: 
         await kube.patch(CONFIGMAPS, namespace, "unlabeled", {"metadata": {"labels": None}})
         await client.wait_for({"changed": "2", "new": "1"})
         assert client.requests == []
+
+
+async def test_finished_helper_is_read_after_a_cleaner_deletes_it(
+    proxy: FaultyProxy, kube: Kube, namespace: str
+) -> None:
+    async with watching(namespace, "EtcdCluster") as client:
+        cluster = await client.kube.create(etcd_cluster(namespace, "a"))
+        owner = {key: cluster[key] for key in ("apiVersion", "kind")} | {"name": "a", "uid": cluster["metadata"]["uid"]}
+        metadata = {"name": "p", "namespace": namespace, "labels": {CLUSTER_LABEL: "a"}, "ownerReferences": [owner]}
+        container = agent_container("main", "agent", ["clean"])
+        await client.kube.create(
+            helper_pod(Purpose.CLEANUP, "t", metadata=metadata, spec={"nodeName": "n1"}, containers=[container])
+        )
+        await kube.patch(PODS, namespace, "p", {"status": {"phase": "Succeeded"}}, subresource="status")
+        await kube.delete(PODS, namespace, "p")
+
+        async def is_gone() -> bool:
+            return not client.kube.cache.entries(PODS, namespace)
+
+        await until(is_gone, seconds=30)
+        assert await kube.get(PODS, namespace, "p") is None
+        (pod,) = await client.kube.list(PODS, namespace, labels={CLUSTER_LABEL: "a"})
+        assert (pod["status"]["phase"], pod["metadata"].get("deletionTimestamp")) == ("Succeeded", None)
+        assert await client.kube.get(PODS, namespace, "p") == pod
+        client.changes.clear()
+        await client.kube.delete(PODS, namespace, "p")
+        assert Key("EtcdCluster", namespace, "a") in client.changes
+        assert await client.kube.get(PODS, namespace, "p") is None
 
 
 @pytest.mark.parametrize("resource", [DEPLOYMENTS, STATEFULSETS])

@@ -77,7 +77,7 @@ class StoreKube:
         #: Called before each read, with the kind.
         self.before_read: Callable[[str], object] = lambda kind: None
         self.reads = 0
-        self.cache = WatchCache(cast(Kube, self))
+        self.cache = WatchCache(cast(Kube, self), clock=lambda: store.now.timestamp())
         self._dead = False
 
     @property
@@ -95,7 +95,7 @@ class StoreKube:
         if raw and namespace and raw["metadata"].get("namespace", namespace) != namespace:
             raw = None
         self.cache.record_read(resource, self.cache.entries(resource, namespace, name=name), [raw] if raw else [])
-        return raw
+        return next(iter(self.cache.with_finished(resource, namespace, [raw] if raw else [], name=name)), None)
 
     async def list(
         self,
@@ -125,6 +125,8 @@ class StoreKube:
         manifests = [cast(Manifest, _copy(manifest)) for manifest in stored[:limit] if not keep or keep(manifest)]
         if not metadata_only and not keep:
             self.cache.record_read(resource, self.cache.entries(resource, namespace, labels=labels), manifests)
+            if not (selector or fields or limit):
+                return [*self.cache.with_finished(resource, namespace, manifests, labels=labels)]
         return manifests
 
     async def scan(

@@ -25,6 +25,7 @@ from etcd_operator.core.kube.names import (
     proxy_selector,
 )
 from model.simulator.advice import messages_of, names_next_step, recovery_request
+from model.simulator.cleaner import delete_finished
 from model.simulator.etcd import Data, Etcd, Volume
 from model.simulator.kubernetes import Controllers, is_in_memory, tmpfs_of
 from model.simulator.membership import Change, History, RaftMembership
@@ -55,6 +56,8 @@ class World:
         self.etcd.join_steps = 2
         self.etcd.on_change = self._on_change
         self.etcd.on_force = self._on_force
+        #: Whether finished helper pods are deleted at once.
+        self.has_cleaner = False
         self.problems: list[str] = []
         #: Acknowledged client writes that must survive. A requested deletion of the data clears them.
         self.acknowledged: set[str] = set()
@@ -101,6 +104,8 @@ class World:
         """Advance the clock, and run Kubernetes and etcd once."""
         self.now += timedelta(seconds=seconds)
         self.kubernetes.run()
+        if self.has_cleaner:
+            delete_finished(self.store, self.operator.watches)
 
     def reconcile(self, faults: Mapping[int, Fault] | None = None, *, watch_lags: bool = False) -> list[str]:
         """Run one reconcile, check the invariants, and return the attempted writes. See `Operator.run`."""

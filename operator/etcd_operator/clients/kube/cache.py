@@ -7,6 +7,8 @@ exist although the cache does not return it. See docs/design.md for what callers
 Whatever the cache cannot answer is read from the API server: a kind without a working watch, and an object whose entry
 has no content, because it exceeds a size limit or has changed in an unknown way.
 
+Reads also return the finished helper pods and Jobs that someone else has deleted. See `finished_helpers`.
+
 This module chooses between memory and the API server. `cache_store` holds the objects, and `cache_index` says how they
 are found.
 """
@@ -29,9 +31,11 @@ from etcd_operator.clients.kube.cache_store import (
     version_of,
 )
 from etcd_operator.clients.kube.client import Kube
+from etcd_operator.clients.kube.finished_helpers import FinishedHelpers
 from etcd_operator.clients.kube.lists import SCAN_BUDGET, BoundedList
-from etcd_operator.clients.kube.resources import ETCDCLUSTERS, SECRETS, STATEFULSETS, Resource
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.clients.kube.resources import BY_KIND, ETCDCLUSTERS, SECRETS, STATEFULSETS, Resource
+from etcd_operator.core.kube.names import HELPER_FOR, Manifest
+from etcd_operator.core.kube.views import KubeObject
 
 #: A scan sends a GET for each object whose content is not cached. Above this many, it lists all objects instead.
 MAX_SCAN_READS = 100
@@ -48,8 +52,11 @@ class WatchCache:
         self._clock = clock
         #: One store for each watch, by its resource and namespace.
         self._stores: dict[tuple[Resource, str | None], Store] = {}
+        self._finished: dict[Store, FinishedHelpers] = {}
         self._usage = MemoryUsage()
         self._state_changed = asyncio.Event()
+        #: Called when the operator deletes a finished helper that was already gone, because no watch reports that.
+        self.on_forget: Callable[[Resource, Manifest], None] = lambda resource, raw: None
 
     # --- Reads that fall back to the API server
 
@@ -57,10 +64,9 @@ class WatchCache:
         """Return the object, or None if the watch does not know it. Raises `KubeError` if a live read fails."""
         if store := self._synced_store(resource, namespace):
             entry = store.get(namespace, name)
-            if entry is None:
-                return None
-            if entry.content:
-                return entry.parse()
+            if entry is None or entry.content:
+                manifests = self.with_finished(resource, namespace, [entry.parse()] if entry else [], name=name)
+                return next(iter(manifests), None)
         return await self.kube.get(resource, namespace, name)
 
     async def list(
@@ -70,7 +76,7 @@ class WatchCache:
         if store := self._synced_store(resource, namespace):
             entries = _within_budget(resource, namespace, _select(store, namespace, labels))
             if all(entry.content for entry in entries):
-                return [entry.parse() for entry in entries]
+                return [*self.with_finished(resource, namespace, [entry.parse() for entry in entries], labels=labels)]
         return await self.kube.list(resource, namespace, labels=labels)
 
     async def scan(
@@ -130,11 +136,46 @@ class WatchCache:
     ) -> Sequence[Entry]:
         """Return the entries that a live read with these arguments must return, unless the objects have changed."""
         store = self._store(resource, namespace)
-        if store is None or (labels and tuple(sorted(labels)) not in INDEXED_LABELS):
-            return ()
-        if name:
-            return [entry] if (entry := store.get(namespace or "", name)) else []
-        return _select(store, namespace, labels)
+        return _match(store, namespace, name, labels) if store else ()
+
+    def with_finished(
+        self,
+        resource: Resource,
+        namespace: str | None,
+        manifests: Sequence[Manifest],
+        *,
+        name: str = "",
+        labels: Mapping[str, str] | None = None,
+    ) -> Sequence[Manifest]:
+        """Add the finished helpers that someone else has deleted, or is deleting, to the result of a read."""
+        store = self._store(resource, namespace)
+        if store is None or namespace is None:
+            return manifests
+        finished, by_name = self._finished[store], {raw["metadata"]["name"]: raw for raw in manifests}
+        entries = _within_budget(resource, namespace, _match(finished.store, namespace, name, labels))
+        kept = [KubeObject(entry.parse()) for entry in entries if entry.content]
+        kept = [helper for helper in kept if self._has_owner(helper)]
+        finished.mark_used((namespace, helper.name) for helper in kept)
+        for helper in kept:
+            live = KubeObject(by_name.setdefault(helper.name, helper.raw))
+            if live.is_terminating and live.uid == helper.uid:
+                by_name[helper.name] = helper.raw
+        return [*by_name.values()]
+
+    def _has_owner(self, helper: KubeObject) -> bool:
+        """Whether the garbage collector would have kept the helper."""
+        if helper.owners:
+            owner = helper.owners[0]
+            return any(item.uid == owner["uid"] for item in self._known(owner["kind"], helper.namespace, owner["name"]))
+        # A migration that is being deleted does not own its pods.
+        kind, _, name = helper.annotations.get(HELPER_FOR, "").partition("/")
+        return any(item.is_terminating for item in self._known(kind, helper.namespace, name))
+
+    def _known(self, kind: str, namespace: str, name: str) -> Sequence[KubeObject]:
+        """Return the cached object and the finished helper with this name, if they exist."""
+        store = self._store(BY_KIND[kind], namespace) if kind in BY_KIND else None
+        entries = (store.get(namespace, name), self._finished[store].store.get(namespace, name)) if store else ()
+        return [KubeObject(entry.parse()) for entry in entries if entry and entry.content]
 
     # --- The state of the watches
 
@@ -170,14 +211,21 @@ class WatchCache:
 
     def expect(self, resource: Resource, namespace: str | None) -> None:
         """Announce a watch that is about to start."""
-        self._stores.setdefault((resource, namespace), Store(self._usage)).state = WatchState.LISTING
+        store = self._stores.setdefault((resource, namespace), Store(self._usage))
+        store.state = WatchState.LISTING
+        self._finished.setdefault(store, FinishedHelpers(self._usage, self._clock))
 
     def begin_list(self, resource: Resource, namespace: str | None) -> None:
         """Discard the watch's objects. Until the list has ended and the watch is open, reads of them are live."""
-        self._stores[resource, namespace].begin_list()
+        store = self._stores[resource, namespace]
+        store.begin_list()
+        self._finished[store].store.begin_list()
 
-    def add_page(self, resource: Resource, namespace: str | None, entries: Iterable[Entry]) -> None:
-        self._stores[resource, namespace].add_page(entries)
+    def add_page(self, resource: Resource, namespace: str | None, entries: Sequence[Entry]) -> None:
+        store = self._stores[resource, namespace]
+        store.add_page(entries)
+        for entry in entries:
+            self._finished[store].update(entry)
 
     def end_list(self, resource: Resource, namespace: str | None, version: int) -> None:
         self._stores[resource, namespace].end_list(version)
@@ -191,6 +239,7 @@ class WatchCache:
         """Store an object, unless a later version or its deletion is known."""
         if store := self._store(resource, entry.namespace):
             store.put(entry)
+            self._finished[store].update(entry)
 
     def delete(self, resource: Resource, location: Location, version: int) -> None:
         """Record that an object was deleted or lost the managed-by label at this resourceVersion."""
@@ -210,7 +259,7 @@ class WatchCache:
         if known and known.content and known.version >= version_of(raw):
             return
         if is_watched(resource, raw):
-            store.put(Entry.of(resource, raw))
+            self.put(resource, Entry.of(resource, raw))
         elif known:
             self.delete(resource, known.location, version_of(raw))
 
@@ -225,10 +274,16 @@ class WatchCache:
             self.record(resource, raw)
 
     def invalidate(self, resource: Resource, namespace: str | None, name: str) -> None:
-        """Read an object from the API server next time, because it changed in an unknown way."""
-        store = self._store(resource, namespace)
-        if store and (entry := store.get(namespace or "", name)):
+        """Record that the operator has deleted an object, or has tried to. It is read from the API server next time."""
+        store, location = self._store(resource, namespace), (namespace or "", name)
+        if store is None:
+            return
+        if entry := store.get(*location):
             store.put(replace(entry, content=b""))
+        else:
+            for helper in self._known(resource.kind, *location):
+                self.on_forget(resource, helper.raw)
+        self._finished[store].forget(location, entry.version if entry else 0)
 
     # --- Finding the store of a watch
 
@@ -243,6 +298,13 @@ class WatchCache:
 
 #: A source of objects: the API server or the cache.
 Reader = Kube | WatchCache
+
+
+def _match(store: Store, namespace: str | None, name: str, labels: Mapping[str, str] | None) -> Sequence[Entry]:
+    """Return the entries of a read by name or by labels. There are none for labels without an index."""
+    if name:
+        return [entry] if (entry := store.get(namespace or "", name)) else []
+    return () if labels and tuple(sorted(labels)) not in INDEXED_LABELS else _select(store, namespace, labels)
 
 
 def _select(store: Store, namespace: str | None, labels: Mapping[str, str] | None) -> list[Entry]:

@@ -10,6 +10,8 @@ from etcd_operator.clients.kube.resources import (
     APISERVERBINDINGS,
     ETCDBACKUPS,
     ETCDCLUSTERS,
+    JOBS,
+    PODS,
     SECRETS,
     STATEFULSETS,
     Resource,
@@ -21,6 +23,7 @@ from etcd_operator.core.kube.names import (
     CLIENT_OF,
     CLIENT_UID,
     CLUSTER_LABEL,
+    JOB_NAME_LABEL,
     PURPOSE_LABEL,
     STORE_POD_LABEL,
     Manifest,
@@ -35,11 +38,14 @@ INDEXED_LABELS = (
     (STORE_POD_LABEL,),
     (CLIENT_OF, PURPOSE_LABEL),
     (CLIENT_CLUSTER, CLIENT_NAMESPACE),
+    (JOB_NAME_LABEL,),
 )
 #: The term for ApiServerBindings that are too large to parse, so that the cluster they reference is unknown.
 OVERSIZED_TERM = "oversized"
 #: The term for degraded EtcdClusters, and for StatefulSets that lack a ready pod.
 UNHEALTHY_TERM = "unhealthy"
+#: The term for helper pods and their Jobs.
+HELPER_TERM = "helper"
 
 
 def index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
@@ -57,6 +63,8 @@ def index_terms(resource: Resource, raw: Manifest) -> tuple[str, ...]:
     uid = (raw["metadata"].get("annotations") or {}).get(CLIENT_UID)
     if resource == SECRETS and uid:
         terms.append(copy_term((labels.get(CLIENT_NAMESPACE, ""), labels.get(CLIENT_CLUSTER, "")), uid))
+    if resource in (PODS, JOBS) and PURPOSE_LABEL in labels:
+        terms.append(HELPER_TERM)
     if _is_unhealthy(resource, KubeObject(raw)):
         terms.append(UNHEALTHY_TERM)
     return tuple(terms)

@@ -11,7 +11,10 @@ from etcd_operator.core.kube.names import Manifest
 
 
 class CachingKube(Kube):
-    """Sends every request to the API server, and records the responses in `cache`. See `Kube` for the methods."""
+    """Sends every request to the API server, and records the responses in `cache`. See `Kube` for the methods.
+
+    Reads include the finished helper pods and Jobs that someone else has deleted. See `finished_helpers`.
+    """
 
     def __init__(self, connection: Connection, **options: Any) -> None:
         super().__init__(connection, **options)
@@ -21,7 +24,7 @@ class CachingKube(Kube):
         expected = self.cache.entries(resource, namespace, name=name)
         raw = await super().get(resource, namespace, name)
         self.cache.record_read(resource, expected, [raw] if raw else [])
-        return raw
+        return next(iter(self.cache.with_finished(resource, namespace, [raw] if raw else [], name=name)), None)
 
     async def list(
         self, resource: Resource, namespace: str | None, *, labels: Mapping[str, str] | None = None, **options: Any
@@ -33,7 +36,7 @@ class CachingKube(Kube):
         manifests = await super().list(resource, namespace, labels=labels, omitted_namespaces=omitted)
         expected = [entry for entry in expected if entry.namespace not in omitted]
         self.cache.record_read(resource, expected, manifests)
-        return manifests
+        return [*self.cache.with_finished(resource, namespace, manifests, labels=labels)]
 
     async def create(self, manifest: Manifest, *, dry_run: bool = False) -> Manifest:
         created = await super().create(manifest, dry_run=dry_run)

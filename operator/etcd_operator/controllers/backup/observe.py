@@ -13,13 +13,13 @@ from etcd_operator.clients.kube.errors import TooLarge
 from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.clients.kube.warning_events import list_warnings
-from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, TEST_RESTORE_STAGES, job_name
+from etcd_operator.controllers.backup.resources import TEST_RESTORE_STAGES, job_name
 from etcd_operator.controllers.backup.state import Observation, is_saving
 from etcd_operator.core.backup.missing import Presence
 from etcd_operator.core.backup.presence import MAX_EXPECTED
 from etcd_operator.core.backup.store_access import store_access, store_identity
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import JOB_NAME_LABEL, Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod
 from etcd_operator.runtime.controller import Context
 
@@ -116,6 +116,7 @@ class Observer:
         # A Warning event is obsolete if the Job has created a pod since then.
         since = pods[-1].created_at if pods else None
         warnings = await list_warnings(self._kube, namespace, observed.active_pod or job, since)
+        observed = await self._with_claim(observed)
         return replace(observed, cluster=await self._get_cluster(observed), warnings=tuple(warnings))
 
     async def _with_user(self, observed: Observation) -> Observation:
@@ -131,18 +132,21 @@ class Observer:
         raw = await self._kube.get(ETCDCLUSTERS, backup.metadata.namespace, backup.spec.cluster_ref.name)
         return EtcdCluster.model_validate(raw) if raw else None
 
+    async def _with_claim(self, observed: Observation) -> Observation:
+        namespace, volume = observed.backup.metadata.namespace, observed.backup.spec.store.volume
+        claim = await self._kube.get(PVCS, namespace, volume.claim_name) if volume else None
+        return replace(observed, claim_exists=claim is not None)
+
     async def _with_prerequisites(self, observed: Observation) -> Observation:
         namespace, spec = observed.backup.metadata.namespace, observed.backup.spec
-        claim = await self._kube.get(PVCS, namespace, spec.store.volume.claim_name) if spec.store.volume else None
         secrets = {}
         for name in store_access(spec.store, observed.backup.metadata.name).secrets:
             secret = await self._kube.get(SECRETS, namespace, name)
             secrets[name] = frozenset(secret.get("data") or ()) if secret else None
         return replace(
-            observed,
+            await self._with_claim(observed),
             image=await self._images.name(),
             site=await self._site.ids_for(namespace),
             cluster=await self._get_cluster(observed),
-            claim_exists=claim is not None,
             secrets=secrets,
         )

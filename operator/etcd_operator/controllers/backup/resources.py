@@ -36,7 +36,7 @@ from etcd_operator.core.backup.store_access import (
 from etcd_operator.core.backup.store_pod import store_container
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.segments import timeline_of
-from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
+from etcd_operator.core.helper.pod import Purpose, helper_pod, mounts_claim, purpose_labels
 from etcd_operator.core.helper.progress import Stage
 from etcd_operator.core.helper.protocol import (
     EXIT_PERMANENT,
@@ -60,13 +60,13 @@ from etcd_operator.core.kube.pod_security import restricted_pod
 from etcd_operator.core.kube.views import KubeObject
 
 CONTAINER = "backup"
-#: Set by Kubernetes on a Job's pods.
-JOB_NAME_LABEL = "batch.kubernetes.io/job-name"
 #: Retries after a pod fails. Kubernetes waits 10 s before the first retry and doubles the delay each time.
 JOB_BACKOFF_LIMIT = 5
 JOB_DEADLINE_SECONDS = 6 * 3600
 #: A finished Job is kept only for its logs. The result is in the EtcdBackup's status.
 JOB_TTL_SECONDS = 3600
+#: Applies instead if the pods mount a PersistentVolumeClaim. It also releases the claim while the operator is down.
+CLAIM_JOB_TTL_SECONDS = 10
 
 
 #: The containers that run the agent, and can therefore report a permanent failure.
@@ -216,7 +216,7 @@ def _job(
         "spec": {
             "backoffLimit": JOB_BACKOFF_LIMIT,
             "activeDeadlineSeconds": JOB_DEADLINE_SECONDS,
-            "ttlSecondsAfterFinished": JOB_TTL_SECONDS,
+            "ttlSecondsAfterFinished": CLAIM_JOB_TTL_SECONDS if mounts_claim(pod["spec"]) else JOB_TTL_SECONDS,
             "podReplacementPolicy": "Failed",  # Two pods must never write the same object at once.
             "podFailurePolicy": {"rules": _failure_rules(containers)},
             "template": {"metadata": pod["metadata"], "spec": pod["spec"]},

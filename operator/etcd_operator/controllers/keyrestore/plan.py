@@ -23,6 +23,7 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import describe_inactivity, lifetime_of
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
+from etcd_operator.core.helper.pod import mounts_claim
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.managed_fields import field_set_at
@@ -45,10 +46,12 @@ _FINAL_SOURCE_REASONS = (
 def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
     """Stop the pods of a restore that has ended, and remove its finalizer.
 
-    A pod that has its result remains as long as the EtcdKeyRestore, because its log lists the keys.
+    A pod that has its result remains as long as the EtcdKeyRestore, because its log lists the keys. A pod with a
+    PersistentVolumeClaim does not, because it would keep that claim from being deleted.
     """
-    unfinished = [pod for pod in observed.remaining_pods if not isinstance(helper_status(pod), Succeeded)]
-    deletions = (step for pod in (*unfinished, observed.finished_search) for step in delete_store_pod(pod))
+    pods = observed.remaining_pods
+    unwanted = [pod for pod in pods if mounts_claim(pod.spec) or not isinstance(helper_status(pod), Succeeded)]
+    deletions = (step for pod in (*unwanted, observed.finished_search) for step in delete_store_pod(pod))
     return (*deletions, *update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: False}))
 
 
@@ -79,14 +82,18 @@ def _progress(phase: KeyRestorePhase, message: str, *steps: Step) -> KeyRestoreP
 def _fail(observed: Observation, reason: str, cause: str) -> KeyRestorePlan:
     outcome = "No key was written."
     if current_phase(observed) == "Restoring":
-        outcome = (
-            f"Some keys may have been written. The log of pod {preview_pod_name(observed.restore)} lists the planned "
-            "ones. To continue, create another EtcdKeyRestore."
-        )
+        log = _refer_to_log(observed, preview_pod_name(observed.restore), "the planned ones")
+        outcome = sentences("Some keys may have been written.", log, "To continue, create another EtcdKeyRestore.")
         if observed.restore.spec.mode == "Replace":
             outcome += " Keep the clients of the prefix stopped until then, because it can have old and new keys."
             outcome += f" {_describe_previous_keys(observed)}"
     return KeyRestorePlan(phase="Failed", problem=Problem(reason=reason, message=sentences(cause, outcome)))
+
+
+def _refer_to_log(observed: Observation, pod: str, keys: str) -> str | None:
+    """Name the log of a pod, unless `cleanup_steps` deletes that pod because of the store's claim."""
+    source = observed.restore.status.source
+    return None if source and source.location.store.volume else f"The log of pod {pod} lists {keys}."
 
 
 def _has_safety_snapshot(observed: Observation) -> bool:
@@ -120,7 +127,8 @@ def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
 
 
 def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan:
-    message = f"Restored {result.keys} keys. The log of pod {writer_pod_name(observed.restore)} lists them."
+    log = _refer_to_log(observed, writer_pod_name(observed.restore), "them")
+    message = sentences(f"Restored {result.keys} keys.", log)
     if observed.restore.spec.mode == "Replace":
         message = (
             f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "

@@ -163,6 +163,11 @@ def pod_of(manifest: Manifest) -> Manifest:
     return manifest if manifest["kind"] == "Pod" else manifest["spec"]["template"]
 
 
+def mounts_claim(spec: Manifest) -> bool:
+    """Whether a pod with this spec keeps a PersistentVolumeClaim from being deleted, as even a finished pod does."""
+    return any("persistentVolumeClaim" in volume for volume in spec.get("volumes") or ())
+
+
 def with_pull_secrets(manifest: Manifest, names: Sequence[str]) -> Manifest:
     """Add the pull secrets of the agent's image to a helper pod or Job. Other objects are returned unchanged.
 

@@ -70,6 +70,8 @@ PURPOSE_LABEL = f"{GROUP}/purpose"
 TASK_ANNOTATION = f"{GROUP}/task"
 #: On helper pods: the comma-separated names of the operator's containers, in the order in which they run.
 TASK_CONTAINERS = f"{GROUP}/task-containers"
+#: Set by Kubernetes on a Job's pods.
+JOB_NAME_LABEL = "batch.kubernetes.io/job-name"
 #: On a pod that uses only a backup store: its own name, by which its NetworkPolicy selects it.
 STORE_POD_LABEL = f"{GROUP}/store-pod"
 #: On helper pods whose resources the user has set. The operator does not fit those into a LimitRange.

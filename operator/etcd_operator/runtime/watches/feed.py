@@ -63,6 +63,7 @@ class Feed:
         self._on_change = on_change
         self._on_list = on_list
         self._on_status = on_status
+        cache.on_forget = lambda resource, raw: self._report_changes(event_keys(resource, raw))
 
     def put(self, resource: Resource, raw: Manifest) -> None:
         """Report an object that was added or changed."""

@@ -274,3 +274,12 @@ def test_request_that_could_not_run_expires() -> None:
     world.request_new_volume("a-1")
     run(world, 60)
     assert replaced_claims(world, before) == {"data-a-1"}
+
+
+def test_members_move_despite_a_cleaner() -> None:
+    world = steady_cluster()
+    world.has_cleaner = True
+    before = claim_uids(world)
+    world.apply(spec(storage=FAST))
+    world.settle()
+    assert replaced_claims(world, before) == before.keys()

@@ -422,3 +422,14 @@ def test_backup_of_a_restored_cluster_does_not_double_the_revision() -> None:
     world.settle()
     assert first < world.restore["revision"] < first + 6_000_000
     world.close()
+
+
+def test_staged_data_of_a_withdrawn_restore_is_deleted_despite_a_cleaner() -> None:
+    world = cluster_with_backup()
+    world.has_cleaner = True
+    world.request_restore("r", "old")
+    run_until_restore_state(world, "Stopping")
+    assert directories(world) == [2, 2, 2]
+    world.withdraw_restore()
+    world.settle()
+    assert directories(world) == [1, 1, 1]

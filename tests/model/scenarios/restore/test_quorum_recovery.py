@@ -421,3 +421,10 @@ def test_recreated_object_does_not_continue_with_the_consent_of_the_earlier_one(
     world.operator.restart()
     run(world, 20)
     assert (world.recovery(), world.forced_members) == ("", [])
+
+
+def test_logs_are_compared_despite_a_cleaner() -> None:
+    world, ahead, writes = two_left_of_five()
+    world.has_cleaner = True
+    request_five_member_recovery(world, "a-3")
+    assert_recovered_from(world, ahead, writes)

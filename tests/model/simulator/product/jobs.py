@@ -6,6 +6,7 @@ The pods run the agent's real programs. Only etcd's responses and the clock are 
 import json
 from collections.abc import Coroutine, Mapping
 from contextlib import redirect_stdout, suppress
+from datetime import datetime, timedelta
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import patch
@@ -21,7 +22,7 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.clients.etcd.client import EtcdClient
-from etcd_operator.controllers.backup.resources import CONTAINER, JOB_NAME_LABEL
+from etcd_operator.controllers.backup.resources import CONTAINER
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.catalog.expiry import ExpiryTask
 from etcd_operator.core.continuous.protocol import PruneTask
@@ -37,7 +38,7 @@ from etcd_operator.core.helper.protocol import (
     UID_VARIABLE,
     ErrorCode,
 )
-from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
+from etcd_operator.core.kube.names import JOB_NAME_LABEL, PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from model.simulator.applied import live_puts
 from model.simulator.etcd import Etcd
@@ -97,6 +98,8 @@ class Jobs:
         self.hang = False
         #: Whether only the pods of Jobs hang, as if each backup took long.
         self.are_backups_slow = False
+        #: Whether the pods of Jobs cannot start.
+        self.is_unschedulable = False
         #: How often a failing container without a Job runs before the operator sees it.
         self.attempts_per_step = 1
         #: What a hanging pod answers when the operator asks for its progress.
@@ -109,11 +112,18 @@ class Jobs:
             if is_terminating(pod):
                 self._store.remove(pod)
         for job in self._store.all("Job"):
-            if not is_terminating(job) and not job.get("status", {}).get("conditions"):
+            if job.get("status", {}).get("conditions"):
+                self._apply_ttl(job)
+            elif not is_terminating(job):
                 self._sync(job)
         for _ in range(self.attempts_per_step):
             for pod in self._store.all("Pod", {PURPOSE_LABEL: Purpose.STORE}):
                 self._run_store_pod(pod)
+
+    def _apply_ttl(self, job: Manifest) -> None:
+        finished_at = datetime.fromisoformat(job["status"]["conditions"][0]["lastTransitionTime"])
+        if self._store.now - finished_at >= timedelta(seconds=job["spec"]["ttlSecondsAfterFinished"]):
+            self._store.delete("Job", job["metadata"]["name"], propagation="Foreground")
 
     def _run_store_pod(self, pod: Manifest) -> None:
         """Run a pod that has no Job. Its container restarts until it succeeds."""
@@ -141,15 +151,18 @@ class Jobs:
     def _sync(self, job: Manifest) -> None:
         pods = self._store.all("Pod", {JOB_NAME_LABEL: job["metadata"]["name"]})
         running = next((pod for pod in pods if pod["status"]["phase"] == "Running"), None)
+        failures = job.get("status", {}).get("failed", 0)
         if running is None:
-            self._start_pod(job, len(pods))
+            self._start_pod(job, failures)
         elif (is_stopped := "activeDeadlineSeconds" in running["spec"]) or not (self.hang or self.are_backups_slow):
             report = _INTERRUPTED if is_stopped else self._run_agent(_containers(running)[0])
             self._finish_pod(running, report)
-            self._update_job(job, report, attempts=len(pods))
+            self._update_job(job, report, attempts=failures + 1)
 
     def _start_pod(self, job: Manifest, attempt: int) -> None:
         template, name = job["spec"]["template"], job["metadata"]["name"]
+        if self.is_unschedulable:
+            return
         secrets = [volume["secret"] for volume in template["spec"]["volumes"] if "secret" in volume]
         if not all(secret.get("optional") or self._store.get("Secret", secret["secretName"]) for secret in secrets):
             return

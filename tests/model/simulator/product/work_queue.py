@@ -34,6 +34,7 @@ class WorkQueue:
 
     def _start(self) -> None:
         self._process = self._operator.kube
+        self._process.cache.on_forget = lambda resource, raw: self._queue(tuple(event_keys(resource, raw)))
         for resource in WATCHED.values():
             self._operator.watches.start(resource)
         #: By UID, the last resource version that had an event, and the keys that such an event queues.

@@ -13,6 +13,7 @@ from etcd_operator.clients.kube.site import ROOT_CA_CONFIG_MAP
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
+from model.simulator.cleaner import delete_finished
 from model.simulator.etcd import Data, Etcd, Process, Volume
 from model.simulator.issuer import Issuer, answer_requests
 from model.simulator.kubernetes import Controllers
@@ -113,6 +114,8 @@ class ProductWorld:
         self.store.create({"kind": "ConfigMap", "metadata": root_ca})
         self.queue = WorkQueue(self.operator, self.store)
         self.is_operator_down = False
+        #: Whether finished helper pods and Jobs are deleted at once.
+        self.has_cleaner = False
         self.ledger = Ledger()
         self.timelines: Timelines = production.timelines if production else Timelines()
         #: The clusters to which an application writes with the root certificate.
@@ -189,6 +192,8 @@ class ProductWorld:
             observer()
         self.recorders.run()
         self.jobs.run()
+        if self.has_cleaner:
+            delete_finished(self.store, self.operator.watches)
 
     def _follow_timelines(self) -> None:
         for name, process in self.etcd.processes.items():

@@ -15,13 +15,13 @@ from etcd_operator.controllers.backup.plan.preconditions import (
     check_settings,
     find_pod_problem,
 )
-from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, build_remove_job
+from etcd_operator.controllers.backup.resources import build_remove_job
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.backup.identity import owns_stored_backup
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.kube.names import OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER
+from etcd_operator.core.kube.names import JOB_NAME_LABEL, OWNS_STORED_BACKUP, STORED_BACKUP_FINALIZER
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Create, Plan, Step, update_metadata
@@ -64,6 +64,8 @@ def plan_deletion(observed: Observation) -> Plan:
         return blocked(f"{observed.used_by} uses it. The deletion continues when that restore has ended.")
     if observed.save_job:  # It could write the backup again after its deletion.
         return _stop_save_job(observed, observed.save_job)
+    if check_claim(observed):  # The store's PersistentVolumeClaim no longer exists, so there is nothing to delete.
+        return Plan(steps=remove_finalizer(observed))
     if observed.job is None:
         return _start_job(observed)
     if observed.job_end.type == "Failed":
@@ -107,8 +109,6 @@ def _describe_job_problem(observed: Observation) -> str:
 
 
 def _start_job(observed: Observation) -> Plan:
-    if check_claim(observed):  # The store's PersistentVolumeClaim no longer exists, so there is nothing to delete.
-        return Plan(steps=remove_finalizer(observed))
     if problem := check_backup_id(observed) or check_image(observed) or check_settings(observed):
         return blocked(problem.message)
     job = build_remove_job(observed.backup, observed.cluster, image=observed.image)

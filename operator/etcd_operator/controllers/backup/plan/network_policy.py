@@ -4,12 +4,12 @@ Each Job has its own NetworkPolicy, because a stored backup can be looked up or 
 """
 
 from etcd_operator.api.cluster.network import NetworkSpec
-from etcd_operator.controllers.backup.resources import JOB_NAME_LABEL, job_name, job_settings
+from etcd_operator.controllers.backup.resources import job_name, job_settings
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.store_pod import has_extra_containers
 from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.kube.conditions import Event
-from etcd_operator.core.kube.names import CLIENT_PORT, Manifest, selector_labels
+from etcd_operator.core.kube.names import CLIENT_PORT, JOB_NAME_LABEL, Manifest, selector_labels
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
 from etcd_operator.core.steps import ApplyPolicy, Delete, Step
 

@@ -1,0 +1,71 @@
+"""Keeps the last state of finished helper pods and Jobs, because it is the only record of their results.
+
+Many clusters run a tool that deletes finished pods and Jobs, some of them at once. The watch has reported the result by
+then. Reads return that state until the operator deletes the object itself, so no controller notices such a tool.
+
+A finalizer would block deletions and drains while the operator is down. This record blocks nothing, and is safe to
+lose: the controller then runs the task again, as after the loss of a running pod.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+
+from etcd_operator.clients.kube.cache_index import HELPER_TERM
+from etcd_operator.clients.kube.cache_store import Entry, Location, MemoryUsage, Store
+from etcd_operator.clients.kube.resources import JOBS, PODS
+from etcd_operator.core.helper.status import has_failed, has_finished
+from etcd_operator.core.kube.views import KubeObject, Pod
+
+#: An object is forgotten when no read has returned it for this long.
+UNUSED_SECONDS = 3600.0
+#: Limit for one watch. Anyone can create and delete objects with the operator's labels.
+MAX_OBJECTS = 10_000
+
+
+class FinishedHelpers:
+    """The finished helper pods or Jobs of one watch, whether they still exist or not."""
+
+    def __init__(self, usage: MemoryUsage, clock: Callable[[], float]) -> None:
+        self.store = Store(usage)
+        self._clock = clock
+        #: The monotonic time of each object's last use, oldest first.
+        self._used_at: OrderedDict[Location, float] = OrderedDict()
+
+    def update(self, entry: Entry) -> None:
+        """Take note of a version of an object. The result of a pod that a deletion has interrupted does not count."""
+        if HELPER_TERM not in entry.terms or not entry.content:
+            return
+        helper = KubeObject(entry.parse())
+        if helper.is_terminating:
+            return
+        if final := _final_state(entry, helper):
+            self.store.put(final)
+            self.mark_used([entry.location])
+        else:
+            self.forget(entry.location, entry.version)
+
+    def forget(self, location: Location, version: int = 0) -> None:
+        """Drop an object, and ignore its late updates up to this resourceVersion. 0 means the stored version."""
+        known = self.store.get(*location)
+        self.store.delete(location, version or (known.version if known else 0), self._clock())
+
+    def mark_used(self, locations: Iterable[Location]) -> None:
+        """Renew these objects, and drop the unused ones."""
+        now = self._clock()
+        for location in locations:
+            self._used_at[location] = now
+            self._used_at.move_to_end(location)
+        while len(self._used_at) > MAX_OBJECTS or now - next(iter(self._used_at.values()), now) > UNUSED_SECONDS:
+            self.forget(self._used_at.popitem(last=False)[0])
+
+
+def _final_state(entry: Entry, helper: KubeObject) -> Entry | None:
+    """Return the entry to keep, or None if the helper has not finished."""
+    if helper.kind == JOBS.kind:
+        return entry if "True" in (helper.condition("Complete").status, helper.condition("Failed").status) else None
+    pod = Pod(helper.raw)
+    if not has_finished(pod):
+        return None
+    # The pod's own phase can lag behind its containers, and would never catch up.
+    phase = "Failed" if has_failed(pod) else "Succeeded"
+    return Entry.of(PODS, {**pod.raw, "status": {**pod.status, "phase": phase}})
