@@ -148,7 +148,7 @@ def helper(name: str, purpose: Purpose, task: str, *, phase: str = "Running") ->
         task,
         metadata=helper_metadata(make_applied(), name, purpose),
         spec={"volumes": [volume]},
-        containers=[{"name": "main"}],
+        containers=[{"name": "main", "command": ["true"]}],
     )
     return edit(with_object, "other_pods", live(manifest) | {"status": {"phase": phase}})
 
