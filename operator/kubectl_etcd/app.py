@@ -518,7 +518,7 @@ def undelete(
 
 
 @command
-def recover(
+def recover_quorum(
     ctx: Context,
     name: Name,
     member: Annotated[
@@ -538,10 +538,10 @@ def recover(
     Writes that reached no surviving member are lost. If the command waits until the operator has completed or rejected
     the request, it removes the request from spec.recovery.
     """
-    from kubectl_etcd.commands.recover import recover_quorum
+    from kubectl_etcd.commands import recover
 
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
-    recover_quorum(ctx.obj, name, options, member=member, accept_data_loss=accept_data_loss)
+    recover.recover_quorum(ctx.obj, name, options, member=member, accept_data_loss=accept_data_loss)
 
 
 @command

@@ -8,7 +8,7 @@ COMMAND_GROUPS = {
     "Inspection Commands": ("status", "usage", "report"),
     "Access Commands": ("ctl", "export"),
     "Backup Commands": ("backup", "backups", "snapshot"),
-    "Recovery Commands": ("restore", "undelete", "recover", "accept"),
+    "Recovery Commands": ("restore", "undelete", "recover-quorum", "accept"),
     "Maintenance Commands": ("restart", "replace", "move-leader", "defrag", "rotate-ca", "downgrade"),
     "Lifecycle Commands": ("pause", "hibernate", "resume", "migrate"),
 }

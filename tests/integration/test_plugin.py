@@ -99,7 +99,7 @@ def test_errors_are_one_line(plugin: Plugin, tmp_path: Path) -> None:
         ("backups b", "b was not found"),
         ("backup a", "Pass --claim or --store"),
         ("backup a --claim x --name UPPER", "is invalid"),
-        ("recover a --yes", "no loss of quorum"),
+        ("recover-quorum a --yes", "no loss of quorum"),
         ("ctl a -- get x", "no running voter"),
         ("snapshot a /missing/a.db", "Cannot write /missing/a.db"),
     ],
@@ -167,7 +167,7 @@ def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, ku
     before = stored(kubectl)
     for line, change in [
         ("restore a --from b", "backupRef"),
-        ("recover a --member a-2", "confirm: loss"),
+        ("recover-quorum a --member a-2", "confirm: loss"),
         ("rotate-ca a --ca peer", ROTATE_PEER),
     ]:
         refused = plugin.try_run(*line.split(), stdin="a\n")
@@ -221,7 +221,7 @@ def test_wait_does_not_trust_a_status_from_before_the_request(plugin: Plugin, li
 @pytest.mark.slow
 def test_rejected_recovery_is_withdrawn(plugin: Plugin, kubectl: Kubectl) -> None:
     set_status(kubectl, "etcdcluster/a", lost_quorum_status())
-    with running(plugin, "recover", "a", "--member", "a-2", "--yes", "--timeout", "2m") as output:
+    with running(plugin, "recover-quorum", "a", "--member", "a-2", "--yes", "--timeout", "2m") as output:
         assert any("recovery requested" in line for line in output)
         assert "forceFrom" in stored(kubectl)
         rejection = condition("Progressing", "RecoveryRejected", "Member a-0 may have newer data.")

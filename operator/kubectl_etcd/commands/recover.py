@@ -1,4 +1,4 @@
-"""`kubectl etcd recover`, which restarts a cluster from one member's data after a permanent loss of quorum."""
+"""`kubectl etcd recover-quorum`, which restarts a cluster from one member's data after a permanent loss of quorum."""
 
 from functools import partial
 

@@ -75,7 +75,9 @@ def newest_member(reports: Mapping[str, MemberReport]) -> str:
 def advised_recovery(cluster: EtcdCluster) -> str | None:
     """Return the arguments of kubectl for the recovery that the status advises, if it needs --accept-data-loss."""
     name, message = cluster.metadata.name, cluster.status.message or ""
-    commands = (f"etcd recover {name} --member {member.name} --accept-data-loss" for member in cluster.status.members)
+    commands = (
+        f"etcd recover-quorum {name} --member {member.name} --accept-data-loss" for member in cluster.status.members
+    )
     return next((command for command in commands if command in message), None)
 
 

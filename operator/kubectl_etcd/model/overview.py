@@ -244,7 +244,7 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
         return
     if Reason.VOLUME_FAILED in reasons:
         return  # The data may be intact, and the status says how to repair the volume.
-    if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover {name}"):
+    if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover-quorum {name}"):
         yield "Only if the failed members cannot return, recover from a survivor", command
     if active_restores(overview):
         return  # Its message says how to proceed. If both restores ran, one would supersede the other.

@@ -169,8 +169,8 @@ def test_quorum_is_lost(etcd: Etcd, s3: S3Server) -> None:
     plane = start_control_plane(etcd, s3)
     with plane.under_load():
         destroy_volumes(etcd, "a-0", "a-1")
-    etcd.wait_condition("QuorumLost", "kubectl etcd recover a --member a-2", timeout=90)
-    plane.run_next_step("recover")
+    etcd.wait_condition("QuorumLost", "kubectl etcd recover-quorum a --member a-2", timeout=90)
+    plane.run_next_step("recover-quorum")
     plane.check_recovered()
 
 

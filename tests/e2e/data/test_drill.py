@@ -172,7 +172,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
     with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
         destroy_volumes(etcd, "a-0", "a-1")
-        etcd.wait_condition("QuorumLost", "kubectl etcd recover a --member a-2", timeout=60)
+        etcd.wait_condition("QuorumLost", "kubectl etcd recover-quorum a --member a-2", timeout=60)
         lists = informer.lists
         etcd.patch({"spec": {"recovery": etcd.recovery_request("a-2", accept_data_loss=True)}})
         etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)

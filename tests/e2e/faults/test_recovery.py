@@ -69,7 +69,7 @@ def test_each_quorum_loss_needs_a_new_request_which_survives_an_operator_crash(e
     before = create(etcd)
     cluster_id = etcd.status()["clusterID"]
     destroy_volumes(etcd, "a-0", "a-1")
-    etcd.wait_condition("QuorumLost", "a-0", "a-1", "kubectl etcd recover a --member a-2 -n")
+    etcd.wait_condition("QuorumLost", "a-0", "a-1", "kubectl etcd recover-quorum a --member a-2 -n")
     first = etcd.wait_status(lambda current: "quorumLost" in current, what="the quorum loss is reported")["quorumLost"]
     wait_crash_loop(etcd, "a-0")
     assert not {"RecoveringQuorum", "AddingMember", "RemovingMember"} & etcd.event_reasons()
@@ -134,7 +134,7 @@ def test_command_in_the_status_recovers_from_a_power_cut(etcd: Etcd, local: Loca
 
     message = etcd.wait_condition("QuorumLost", "It is unknown whether a-1 has all acknowledged writes", timeout=120)
     (command,) = re.findall(r"'kubectl etcd (recover [^']+)'", message)
-    assert command == f"recover a --member a-1 --accept-data-loss -n {etcd.namespace}"
+    assert command == f"recover-quorum a --member a-1 --accept-data-loss -n {etcd.namespace}"
     Plugin(etcd.cluster.kubeconfig, etcd.namespace).run(*command.split(), "--yes")
     etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
     assert etcd.status()["clusterID"] != cluster_id

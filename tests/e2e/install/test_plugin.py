@@ -135,11 +135,11 @@ def test_suggested_commands_recover_from_quorum_loss(etcd: Etcd, plugin: Plugin,
     reasons = ["DataMissing", "DataMissing", "NoLeader"]
     etcd.wait_status(lambda status: [member.get("reason") for member in status["members"]] == reasons, timeout=120)
 
-    assert f"kubectl etcd recover a -n {etcd.namespace}" in plugin.run("status", "a")
+    assert f"kubectl etcd recover-quorum a -n {etcd.namespace}" in plugin.run("status", "a")
     assert read(plugin, "key", "--consistency=s") == "survives"
     check_snapshot(plugin, tmp_path / "a.db", b"survives")
 
-    plugin.run("recover", "a", "--yes")
+    plugin.run("recover-quorum", "a", "--yes")
     assert etcd.status()["quorum"] == "3/3"
     assert "forceFrom" not in etcd.get()["spec"]["recovery"]
     assert read(plugin, "key") == "survives"

@@ -13,7 +13,7 @@ _VERBS = (
 _NEXT_STEP = re.compile(rf"(?:^|[.,;] (?:and |or |then )?)(?:{_VERBS})\b", re.IGNORECASE | re.MULTILINE)
 #: The advice after a proven loss. Otherwise, only the user knows whether the failed members are permanently lost.
 _RECOVER_COMMAND = re.compile(
-    r"(?<!permanently lost, run )'kubectl etcd recover \S+ --member (\S+)( --accept-data-loss)? -n \S+'"
+    r"(?<!permanently lost, run )'kubectl etcd recover-quorum \S+ --member (\S+)( --accept-data-loss)? -n \S+'"
 )
 
 

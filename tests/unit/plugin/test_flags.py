@@ -66,7 +66,7 @@ def test_messages_and_alerts_name_existing_commands_and_flags(commands: dict[str
 
 
 @pytest.mark.parametrize(
-    "text", ["Run 'kubectl etcd recover X --from X'.", "etcd restore X --to 7", "kubectl etcd fix"]
+    "text", ["Run 'kubectl etcd recover-quorum X --from X'.", "etcd restore X --to 7", "kubectl etcd fix"]
 )
 def test_mistake_is_found(commands: dict[str, list[TyperOption]], text: str) -> None:
     assert list(find_mistakes(text, commands))

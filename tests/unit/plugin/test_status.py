@@ -140,7 +140,7 @@ def test_problem_is_shown(changes: dict[str, Any], expected: str) -> None:
 @pytest.mark.parametrize(
     ("last_member", "medium", "expected"),
     [
-        ("NoLeader", "Disk", ["snapshot", "recover", "restore"]),
+        ("NoLeader", "Disk", ["snapshot", "recover-quorum", "restore"]),
         ("NoLeader", "Memory", ["snapshot", "backup", "backups"]),
         ("DataMissing", "Memory", ["backups"]),
         ("PodStarting", "Disk", ["status", "restore"]),
@@ -176,7 +176,7 @@ def test_restore_is_suggested_although_the_etcdbackups_were_lost() -> None:
 
 @pytest.mark.parametrize("last_member", ["HealthCheckFailed", "NoLeader"])
 def test_quorum_loss_repeats_the_recovery_that_the_operator_advises(last_member: str) -> None:
-    command = "kubectl etcd recover a --member a-2 --accept-data-loss"
+    command = "kubectl etcd recover-quorum a --member a-2 --accept-data-loss"
     lost = cluster(**lost_quorum_status(last_member) | {"message": f"Run '{command} -n team'."})
     commands = [step.command for step in next_steps(replace(HEALTHY, cluster=lost))]
     assert [line for line in commands if " recover " in line] == [f"{command} -n team --context=prod"]
@@ -200,7 +200,7 @@ def test_alarm_is_shown_if_available_has_another_reason() -> None:
 
 def test_narrow_terminal_does_not_split_a_command(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(terminal, "console", lambda: Console(width=40))
-    assert "kubectl etcd recover a -n team --context=prod" in show(cluster=cluster(**lost_quorum_status()))
+    assert "kubectl etcd recover-quorum a -n team --context=prod" in show(cluster=cluster(**lost_quorum_status()))
 
 
 @pytest.mark.parametrize("no_color", ["", "1"])

@@ -207,7 +207,7 @@ def test_out_of_memory_stays_the_cause_until_the_members_have_a_leader() -> None
     for _ in range(30):
         run(world, 1)
         assert "memory limit" in condition(world, "Available")["message"]
-        assert "etcd recover" not in messages(world)
+        assert "etcd recover-quorum" not in messages(world)
 
 
 # --- Quorum recovery

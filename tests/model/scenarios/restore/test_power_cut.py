@@ -56,7 +56,7 @@ def test_status_names_the_only_member_with_data(world: World, members: int, inta
     start(world, members)
     cut_power(world, set(range(members)) - {intact}, damage)
     message = advice(world)
-    assert f"'kubectl etcd recover a --member a-{intact} --accept-data-loss -n ns'" in message
+    assert f"'kubectl etcd recover-quorum a --member a-{intact} --accept-data-loss -n ns'" in message
     assert f"It is unknown whether a-{intact} has all acknowledged writes" in message
     assert_advice_keeps_all_writes(world)
 
@@ -139,4 +139,4 @@ def test_restore_is_advised_if_all_members_are_damaged(world: World, members: in
     cut_power(world, range(members), damage)
     message = advice(world)
     assert f"'kubectl etcd restore a --latest{flag} -n ns'" in message
-    assert "etcd recover" not in message
+    assert "etcd recover-quorum" not in message

@@ -126,4 +126,4 @@ def test_advice_does_not_ask_for_more_consent_while_an_empty_member_retries(worl
     world.kubernetes.exit_delay = timedelta(seconds=2)
     for _ in range(30):
         run(world, 1)
-        assert "recover a --member a-4 -n" in (cluster_of(world).status.message or "")
+        assert "recover-quorum a --member a-4 -n" in (cluster_of(world).status.message or "")

@@ -293,7 +293,7 @@ class History:
         world.settle()
 
     def _recover_as_advised(self, scene: Scene) -> None:
-        """Do what the `kubectl etcd recover` command in the status does, if there is one."""
+        """Do what the `kubectl etcd recover-quorum` command in the status does, if there is one."""
         world = self._world
         if request := advised_recovery(world.store.get("EtcdCluster", scene.cluster) or {}):
             self._note(f"recover as advised: {request}")

@@ -97,7 +97,7 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         return None
     if requested_source(state) is None:
         metadata = state.observed.cluster.metadata
-        command = f"kubectl etcd recover {metadata.name} -n {metadata.namespace} --member {source}"
+        command = f"kubectl etcd recover-quorum {metadata.name} -n {metadata.namespace} --member {source}"
         return (
             f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. The ID "
             "changes with each loss, and when the operator restarts. It also changes when a request expires, is "

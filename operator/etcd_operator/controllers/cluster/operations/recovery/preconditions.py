@@ -314,7 +314,7 @@ def _has_opened_data(member: MemberState) -> bool:
 
 def _recover_command(state: ClusterState, source: MemberState, *, accepted: bool) -> str:
     metadata, flag = state.observed.cluster.metadata, " --accept-data-loss" if accepted else ""
-    return f"'kubectl etcd recover {metadata.name} --member {source.name}{flag} -n {metadata.namespace}'"
+    return f"'kubectl etcd recover-quorum {metadata.name} --member {source.name}{flag} -n {metadata.namespace}'"
 
 
 def _restore_command(state: ClusterState) -> str:

@@ -138,13 +138,13 @@ def test_backup_is_advised_for_last_member_with_deleted_claim(gone: tuple[str, .
     message = condition(observed, "Available")[1]
     assert DELETED.format("a-2") + "Save the data with an EtcdBackup first" in message
     assert "No member finds usable data" not in message
-    assert "etcd recover" not in message
+    assert "etcd recover-quorum" not in message
 
 
 def test_member_with_deleted_claim_is_not_suggested_for_recovery() -> None:
     observed = with_deleted_claims(down(observation(members=5), "a-2", "a-3", "a-4"), "a-0")
     observed = without(observed, "claims", "data-a-2", "data-a-3", "data-a-4")
-    assert "kubectl etcd recover a --member a-1 -n" in condition(observed, "Available")[1]
+    assert "kubectl etcd recover-quorum a --member a-1 -n" in condition(observed, "Available")[1]
     ahead = leaderless(answer(make_applied(members=5), "a-0", raft_index=120, revision=60))
     observed = with_answer(replace(observed, agent_image="operator:1"), "a-0", ahead)
     assert recovery_source_problem(make_state(observed), "a-1") == (

@@ -130,7 +130,7 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
     reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
     assert "Pod a-0 is missing." in message
-    assert "run 'kubectl etcd recover a --member a-2 -n ns'" in message
+    assert "run 'kubectl etcd recover-quorum a --member a-2 -n ns'" in message
     assert "loses writes after revision 50 that did not reach a-2" in message
     quorum_lost = reported_status(observed).quorum_lost
     assert quorum_lost is not None
@@ -167,7 +167,7 @@ def test_recovery_does_not_start_without_request() -> None:
 
 
 def test_recovery_is_not_suggested_when_no_member_responds() -> None:
-    assert "etcd recover" not in condition(with_lost_quorum("a-0", "a-1", "a-2"), "Available")[1]
+    assert "etcd recover-quorum" not in condition(with_lost_quorum("a-0", "a-1", "a-2"), "Available")[1]
 
 
 # --- requesting recovery ----------------------------------------------------------------------------------------------
@@ -196,7 +196,7 @@ def test_request_without_the_id_is_rejected_and_keeps_the_id(confirm: str | None
     assert plan_for(observed).rule not in RECOVERY_RULES
     reason, message = condition(observed, "Progressing")
     assert reason == "RecoveryRejected"
-    assert message.endswith(f"recover a -n ns --member a-2', or set spec.recovery.confirm to {LOSS_ID}.")
+    assert message.endswith(f"recover-quorum a -n ns --member a-2', or set spec.recovery.confirm to {LOSS_ID}.")
     assert (reported_loss(observed).id, reported_loss(observed).expires_at) == (LOSS_ID, None)
 
 
@@ -645,4 +645,4 @@ def test_summary_says_why_a_requested_recovery_has_not_started() -> None:
     ready = ready_condition(state, Outcome(plan=Plan(), rejection=rejection))
     assert ready.message.startswith("The quorum is lost.")
     assert ready.message.endswith(f"The quorum recovery is blocked. {rejection.message}")
-    assert "kubectl etcd recover" not in ready.message
+    assert "kubectl etcd recover-quorum" not in ready.message

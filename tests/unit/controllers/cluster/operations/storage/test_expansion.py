@@ -486,7 +486,7 @@ def test_quorum_loss_from_full_volumes_does_not_suggest_a_forced_recovery() -> N
     observed = with_answer(observed, "a-0", leaderless(observed.answers["a-0"]))
     message = available_condition(make_state(observed)).message
     assert "The volume of member a-1 is full. Raise spec.storage.size." in message
-    assert "etcd recover" not in message
+    assert "etcd recover-quorum" not in message
 
 
 def test_unexpandable_full_volumes_are_kept_without_a_quorum() -> None:
