@@ -5,9 +5,8 @@ from etcd_operator.core.helper.pod import Purpose, helper_pod, with_pull_secrets
 
 def test_pull_secrets_of_cluster_and_operator_are_merged() -> None:
     inherited = [{"name": "etcd"}, {"name": "shared"}]
-    pod = helper_pod(
-        Purpose.CLEANUP, "task", metadata={}, spec={"imagePullSecrets": inherited}, containers=[{"name": "a"}]
-    )
+    container = {"name": "a", "command": ["true"]}
+    pod = helper_pod(Purpose.CLEANUP, "task", metadata={}, spec={"imagePullSecrets": inherited}, containers=[container])
     secrets = with_pull_secrets(pod, ["shared", "operator"])["spec"]["imagePullSecrets"]
     assert secrets == [*inherited, {"name": "operator"}]
 

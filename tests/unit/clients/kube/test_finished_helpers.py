@@ -22,7 +22,8 @@ def pod(version: int, phase: str = "Succeeded", **fields: Any) -> Manifest:
     owner = {"kind": "EtcdCluster", "name": "a", "uid": "first"}
     metadata = {"name": "p", "namespace": "ns", "uid": "u", "resourceVersion": str(version), "ownerReferences": [owner]}
     labeled = {**metadata, "labels": {CLUSTER_LABEL: "a"}, **fields}
-    manifest = helper_pod(Purpose.RESTORE, "task", metadata=labeled, spec={}, containers=[{"name": "main"}])
+    container = {"name": "main", "command": ["true"]}
+    manifest = helper_pod(Purpose.RESTORE, "task", metadata=labeled, spec={}, containers=[container])
     return {**manifest, "status": {"phase": phase}}
 
 
