@@ -20,7 +20,7 @@ import aiohttp
 from etcd_operator.api.units import Duration
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.resources import haproxy
-from etcd_operator.controllers.cluster.resources.login_filter import RESET_SCRIPT, RESET_SCRIPT_FILE, TOKEN_PUBLIC_KEY
+from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_SCRIPT, LOGIN_SCRIPT_FILE, TOKEN_PUBLIC_KEY
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, METRICS_PORT, Names
 from integration.etcd_processes import MemberProcess, free_ports
 from integration.support import until
@@ -163,7 +163,7 @@ async def running_proxy(
         environment[haproxy.LOGIN_TRANSPORT], secret = login
         mount = root / haproxy.LOGIN_FOLDER.lstrip("/")
         mount.mkdir()
-        (root / RESET_SCRIPT_FILE).write_text(RESET_SCRIPT)
+        (root / LOGIN_SCRIPT_FILE).write_text(LOGIN_SCRIPT)
         for key, content in secret.items():
             (mount / haproxy.LOGIN_FILES[key]).write_bytes(content)
         if haproxy.PUBLIC_KEY_FILE in secret:

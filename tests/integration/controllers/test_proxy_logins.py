@@ -420,6 +420,13 @@ async def test_guesses_are_limited_and_known_credentials_still_work(endpoint: En
     assert other_address.startswith("HTTP/1.1 400")
 
 
+@pytest.mark.merge
+async def test_many_workers_log_in_at_once(endpoint: Endpoint) -> None:
+    async with endpoint.channel() as channel:
+        answers = await asyncio.gather(*(authenticate(channel) for _ in range(2 * MAX_UNKNOWN_LOGINS)))
+    assert set(answers) == {"OK"}
+
+
 @pytest.mark.slow
 async def test_flood_of_guesses_does_not_reveal_known_credentials(endpoint: Endpoint) -> None:
     async with endpoint.channel() as application, endpoint.channel() as stranger:
@@ -438,8 +445,8 @@ async def test_outdated_password_is_limited_and_locks_out_no_neighbor(endpoint: 
         await endpoint.etcd.etcdctl("user", "delete", "web")
         await endpoint.etcd.etcdctl("user", "add", "web:new")
         assert "authentication failed" in await authenticate(outdated)
-        for _ in range(2 * MAX_GUESSES // 200):
-            await asyncio.gather(*(authenticate(outdated) for _ in range(200)))
+        for _ in range(2 * MAX_GUESSES // 700 + 1):
+            await asyncio.gather(*(authenticate(outdated) for _ in range(700)))
         assert endpoint.failed_logins() <= 2 * MAX_REPEATED_LOGINS
         # A client may log in for each request.
         assert Counter([await authenticate(updated, "new") for _ in range(50)]) == {"OK": 50}

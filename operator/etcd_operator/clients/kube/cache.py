@@ -246,6 +246,7 @@ class WatchCache:
         namespace, _ = location
         if store := self._store(resource, namespace):
             store.delete(location, version, self._clock())
+            self._finished[store].note_deletion(location)
 
     # --- Updates from the operator's own requests, which the watches report only later
 

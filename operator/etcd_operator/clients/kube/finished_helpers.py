@@ -18,6 +18,8 @@ from etcd_operator.core.kube.views import KubeObject, Pod
 
 #: An object is forgotten when no read has returned it for this long.
 UNUSED_SECONDS = 3600.0
+#: A failure is in the owner's status after this long. Whoever then deletes the failed object asks for a retry.
+RETRY_SECONDS = 30.0
 #: Limit for one watch. Anyone can create and delete objects with the operator's labels.
 MAX_OBJECTS = 10_000
 
@@ -30,6 +32,8 @@ class FinishedHelpers:
         self._clock = clock
         #: The monotonic time of each object's last use, oldest first.
         self._used_at: OrderedDict[Location, float] = OrderedDict()
+        #: The monotonic time at which each failure was first seen.
+        self._failed_at: dict[Location, float] = {}
 
     def update(self, entry: Entry) -> None:
         """Take note of a version of an object. The result of a pod that a deletion has interrupted does not count."""
@@ -41,11 +45,20 @@ class FinishedHelpers:
         if final := _final_state(entry, helper):
             self.store.put(final)
             self.mark_used([entry.location])
+            if _is_failure(helper):
+                self._failed_at.setdefault(entry.location, self._clock())
         else:
             self.forget(entry.location, entry.version)
 
+    def note_deletion(self, location: Location) -> None:
+        """Forget a failed object that was deleted after `RETRY_SECONDS`."""
+        now = self._clock()
+        if now - self._failed_at.pop(location, now) > RETRY_SECONDS:
+            self.forget(location)
+
     def forget(self, location: Location, version: int = 0) -> None:
         """Drop an object, and ignore its late updates up to this resourceVersion. 0 means the stored version."""
+        self._failed_at.pop(location, None)
         known = self.store.get(*location)
         self.store.delete(location, version or (known.version if known else 0), self._clock())
 
@@ -57,6 +70,10 @@ class FinishedHelpers:
             self._used_at.move_to_end(location)
         while len(self._used_at) > MAX_OBJECTS or now - next(iter(self._used_at.values()), now) > UNUSED_SECONDS:
             self.forget(self._used_at.popitem(last=False)[0])
+
+
+def _is_failure(helper: KubeObject) -> bool:
+    return helper.condition("Failed").status == "True" if helper.kind == JOBS.kind else has_failed(Pod(helper.raw))
 
 
 def _final_state(entry: Entry, helper: KubeObject) -> Entry | None:

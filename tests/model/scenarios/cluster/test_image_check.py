@@ -55,6 +55,12 @@ def assert_upgrade_finishes(world: World) -> None:
     assert world.cluster["status"]["version"] == "3.6.17"
 
 
+def test_check_needs_little_quota(world: World) -> None:
+    change(world, version="3.6.61", resources={"limits": {"memory": "8Gi"}})
+    run_until(world, lambda: bool(check_pods(world)))
+    assert check_pods(world)[0]["spec"]["containers"][0]["resources"]["limits"]["memory"] == "128Mi"
+
+
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_only_member_keeps_running_until_the_mistake_is_reverted(world: World, mistake: str) -> None:
     change(world, **MISTAKES[mistake])

@@ -8,7 +8,7 @@ from etcd_operator.clients.kube import finished_helpers
 from etcd_operator.clients.kube.cache import WatchCache
 from etcd_operator.clients.kube.cache_store import Entry
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.finished_helpers import UNUSED_SECONDS
+from etcd_operator.clients.kube.finished_helpers import RETRY_SECONDS, UNUSED_SECONDS
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS, PODS
 from etcd_operator.core.helper.pod import Purpose, helper_pod
 from etcd_operator.core.kube.names import CLUSTER_LABEL, HELPER_FOR, PURPOSE_LABEL, Manifest
@@ -64,6 +64,16 @@ async def test_deletion_of_a_finished_pod_is_not_visible(watched: Watched, phase
     watched.report(pod(1, "Running"), pod(2, phase), pod(3, phase, **DELETED), is_gone=is_gone)
     assert await watched.cache.get(PODS, "ns", "p") == pod(2, phase)
     assert (await watched.phases(), await watched.phases("b")) == ([phase], [])
+
+
+@pytest.mark.parametrize(("phase", "remaining"), [("Succeeded", ["Succeeded"]), ("Failed", [])])
+async def test_late_deletion_of_a_failed_pod_asks_for_a_retry(
+    watched: Watched, phase: str, remaining: list[str]
+) -> None:
+    watched.report(pod(1, phase), is_gone=False)
+    watched.now += RETRY_SECONDS + 1
+    watched.report(pod(1, phase), pod(2, phase, **DELETED))
+    assert await watched.phases() == remaining
 
 
 async def test_pod_that_is_deleted_before_its_phase_follows_has_finished(watched: Watched) -> None:

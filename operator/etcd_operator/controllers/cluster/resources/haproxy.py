@@ -9,7 +9,7 @@ was closed. The kernel detects dead peers instead.
 """
 
 from etcd_operator.controllers.cluster.resources.auth_check import auth_check_rules
-from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_FILTER, RESET_SCRIPT_FILE
+from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_FILTER, LOGIN_SCRIPT_FILE
 from etcd_operator.core.kube.names import CLIENT_PORT, HTTP_PORT, MAX_MEMBERS, METRICS_PORT, Names
 
 #: Serves /haproxy_stats, /metrics, /livez and /readyz.
@@ -121,7 +121,7 @@ global
   hard-stop-after {HARD_STOP_SECONDS}s
 .if defined({LOGIN_TRANSPORT})
   default-path config
-  lua-load {RESET_SCRIPT_FILE}
+  lua-load {LOGIN_SCRIPT_FILE}
   # Some libraries open a stream for each watch. The default is 100.
   tune.h2.max-concurrent-streams 10000
 .endif

@@ -8,7 +8,7 @@ import json
 from http import HTTPStatus
 
 #: The environment variable with the path of the public key of the members' tokens. Without it, only etcd checks them.
-TOKEN_PUBLIC_KEY = "TOKEN_PUBLIC_KEY"  # noqa: S105 - not a secret
+TOKEN_PUBLIC_KEY = "TOKEN_PUBLIC_KEY"
 #: The period of the next three limits, each of which applies to one source address at one proxy.
 LOGIN_PERIOD_SECONDS = 10
 #: Logins with credentials that have not succeeded from that address: with the same credentials, and with any.
@@ -67,8 +67,11 @@ _LOGIN_RULES = f"""\
 store conn_cur,gpt0,gpc0_rate({LOGIN_PERIOD_SECONDS}s),gpc1_rate({LOGIN_PERIOD_SECONDS}s)
   http-request set-var-fmt(txn.login) %[src]/%[req.body,sha2,base64] if is_login
   acl is_known var(txn.login),table_gpt0 eq 1
+  acl is_repeated var(txn.login),table_gpc0_rate ge {MAX_REPEATED_LOGINS}
+  # The earlier logins may still succeed, as when many workers start at once.
+  http-request lua.pause if is_login !is_known is_repeated
   http-request unset-var(sess.logged_in) if is_login !is_known
-{_refuse(f"is_login !is_known {{ var(txn.login),table_gpc0_rate ge {MAX_REPEATED_LOGINS} }}", _UNAVAILABLE, _TOO_MANY)}
+{_refuse("is_login !is_known is_repeated", _UNAVAILABLE, _TOO_MANY)}
   http-request sc-inc-gpc1(0) if is_login !is_known
 {_refuse(f"is_login !{{ var(sess.logged_in) -m found }} {{ sc0_gpc1_rate gt {MAX_GUESSES} }}", _UNAVAILABLE, _TOO_MANY)}
 {_refuse(f"is_login !is_known {{ sc0_gpc0_rate ge {MAX_UNKNOWN_LOGINS} }}", _UNAVAILABLE, _TOO_MANY)}
@@ -88,8 +91,9 @@ LOGIN_FILTER = _TOKEN_RULES + _LOGIN_RULES
 
 #: When a member fails, HAProxy resets its HTTP/2 streams with CANCEL, which ends a watch of etcd's Go client for good.
 #: This filter of the responses replaces that code with INTERNAL_ERROR (RFC 9113, section 6.4), after which it resumes.
-RESET_SCRIPT_FILE = "resets.lua"
-RESET_SCRIPT = """\
+#: The script also has an action that delays a request, which HAProxy 3.0 lacks.
+LOGIN_SCRIPT_FILE = "login.lua"
+LOGIN_SCRIPT = """\
 local HEADER_BYTES, RESET_BYTES, RST_STREAM, INTERNAL_ERROR, CANCEL = 9, 13, 3, 2, 8
 local Resets = {id = "resets", flags = 0}
 Resets.__index = Resets
@@ -118,4 +122,5 @@ function Resets:tcp_payload(_, channel)
 end
 
 core.register_filter("resets", Resets, function(class) return class end)
+core.register_action("pause", {"http-req"}, function() core.sleep(2) end)
 """

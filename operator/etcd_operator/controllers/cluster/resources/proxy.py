@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.resources.haproxy import (
     STATS_USER,
     haproxy_config,
 )
-from etcd_operator.controllers.cluster.resources.login_filter import RESET_SCRIPT, RESET_SCRIPT_FILE, TOKEN_PUBLIC_KEY
+from etcd_operator.controllers.cluster.resources.login_filter import LOGIN_SCRIPT, LOGIN_SCRIPT_FILE, TOKEN_PUBLIC_KEY
 from etcd_operator.controllers.cluster.resources.services import service_port
 from etcd_operator.controllers.cluster.resources.stateful_set import http_probe, spread_affinity
 from etcd_operator.core.kube.compare import digest
@@ -65,7 +65,7 @@ def proxy_secret(applied: AppliedCluster, login: Login) -> Manifest | None:
 def proxy_config_map(applied: AppliedCluster) -> Manifest | None:
     if not applied.proxy.enabled:
         return None
-    data = {"haproxy.cfg": haproxy_config(applied.names), RESET_SCRIPT_FILE: RESET_SCRIPT}
+    data = {"haproxy.cfg": haproxy_config(applied.names), LOGIN_SCRIPT_FILE: LOGIN_SCRIPT}
     return owned_object(applied, "ConfigMap", applied.names.proxy, data=data)
 
 

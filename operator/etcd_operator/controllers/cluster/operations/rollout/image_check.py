@@ -9,6 +9,7 @@ from dataclasses import replace
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.common.volume_pod import (
+    SMALL_LIMITS,
     helper_metadata,
     volume_etcd_container,
     volume_pod_spec,
@@ -20,6 +21,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import diagnose_image
 from etcd_operator.core.etcd.config import etcd_command
 from etcd_operator.core.helper.pod import Purpose, helper_pod, task_of
 from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.settings import volume_resources
 from etcd_operator.core.helper.status import describe_start_problem, has_failed, helper_status, is_retry_due
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import ALLOW_UNCHECKED_REPLACEMENT, Manifest
@@ -79,7 +81,8 @@ def build_image_check_pod(applied: AppliedCluster, node: str) -> Manifest:
         applied.spec.version,
         metadata={**metadata, "name": f"{applied.names.name}-image-check-{suffix}"},
         spec={**volume_pod_spec(applied, "", node), "volumes": []},
-        containers=[{**container, "volumeMounts": []}],
+        # The member's own limits might exceed a quota, which would skip the check.
+        containers=[{**container, "volumeMounts": [], "resources": volume_resources(SMALL_LIMITS)}],
     )
     return with_volume_settings(applied, pod)
 
