@@ -232,7 +232,7 @@ def test_accept_uses_the_settings_of_the_schedule_and_names_the_loss(plugin: Plu
     assert (spec["acceptClusterID"], spec["encryption"]) == ("e9", {"recipients": [RECIPIENT]})
     assert spec["store"]["s3"]["bucket"] == "etcd"
     assert spec["helpers"]["podTemplate"]["spec"] == helpers["podTemplate"]["spec"]
-    assert "This gives up monday (cluster ID e1, keys: 900)." in result.stderr
+    assert "Backup monday (keys: 900) can then expire." in result.stderr
 
 
 def test_accept_needs_a_confirmation_and_a_quorum(plugin: Plugin, kubectl: Kubectl) -> None:

@@ -53,7 +53,7 @@ def of_acceptance(cluster: EtcdCluster, template: EtcdBackupSchedule | EtcdBacku
     return [
         f"The present data (cluster ID {cluster_timeline_id(cluster.status)}) takes the place of all that "
         f"{store_url(template.spec.store)} has of this cluster.",
-        *(f"This gives up {item.name} (cluster ID {item.cluster_id}, keys: {item.keys})." for item in held or ()),
+        *(f"Backup {item.name} (keys: {item.keys}) can then expire." for item in held or ()),
         "A rebuild uses the present data without asking, and earlier backups can expire. This cannot be undone.",
         "If this cluster is a drill, do not continue.",
     ]

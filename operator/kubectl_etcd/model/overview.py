@@ -1,5 +1,6 @@
 """Holds the objects that `kubectl etcd status` has read, and derives warnings, alarms and next steps from them."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
@@ -144,7 +145,7 @@ def next_steps(overview: Overview) -> list[NextStep]:
     elif Reason.UNEXPECTED_DATA in reasons and cluster.status.bootstrap is None:
         steps += _initial_data_steps(overview)
     elif Reason.BACKUP_UNAVAILABLE in reasons and cluster.status.bootstrap is None:
-        steps.append(("Correct spec.bootstrap, unless the message names another cause", f"edit etcdcluster {name}"))
+        steps += _blocked_bootstrap_steps(cluster)
     else:
         steps += _member_steps(overview)
     if Reason.FENCED in reasons and not overview.migrations:
@@ -172,6 +173,14 @@ def next_steps(overview: Overview) -> list[NextStep]:
     if backup := failed_backup(overview):
         steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
     return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
+
+
+def _blocked_bootstrap_steps(cluster: EtcdCluster) -> list[tuple[str, str]]:
+    """Return a restore for each candidate that the status offers. Without candidates, the source is wrong."""
+    name = cluster.metadata.name
+    offers = re.findall(rf"kubectl etcd restore -n \S+ {re.escape(name)} ([\w .-]+)", cluster.status.message or "")
+    steps = [("Start the cluster with this data", f"etcd restore {name} {flags}") for flags in dict.fromkeys(offers)]
+    return steps or [("Correct spec.bootstrap, unless the message names another cause", f"edit etcdcluster {name}")]
 
 
 def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:

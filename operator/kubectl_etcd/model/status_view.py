@@ -252,4 +252,6 @@ def _related(resource: EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdMigra
     is_well = resource.status.phase in ("Active", "Bound", "Completed") and (ready is None or ready.status == "True")
     if resource.status.message and not is_well:
         text.append(f": {resource.status.message}")
+    elif (degraded := find_condition(resource.status.conditions, "Degraded")) and degraded.status == "True":
+        text.append(f": {degraded.message}", "yellow")
     return text

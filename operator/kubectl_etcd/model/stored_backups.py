@@ -54,8 +54,8 @@ def _split_by_cluster(catalog: Catalog) -> dict[str, Catalog]:
 
 def describe_latest(review: Review, now: datetime) -> str:
     """Say what a restore of each cluster's latest point would return."""
-    if "" in review.latest:
-        return _describe_point(review.latest[""], now)
+    if len(review.latest) == 1:
+        return _describe_point(next(iter(review.latest.values())), now)
     lines = ["Several clusters use this store. To restore one, use its schedule, or name its backup and revision."]
     lines += (f"  {key}: {_describe_point(latest, now)}" for key, latest in review.latest.items())
     return "\n".join(lines)

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
@@ -68,6 +69,23 @@ def test_access_control_lists_each_user_with_its_remedy() -> None:
     remedy = "To revoke its etcd access, delete Secret a-binding-1."
     assert f"binding red/api, Retained: The binding was deleted. {remedy}" in text
     assert "binding blue/api, Refused: The prefix is taken." in text
+
+
+def test_blocked_bootstrap_lists_the_offered_restores() -> None:
+    message = "Choose one. " + " ".join(f"`kubectl etcd restore -n team a --from b.{n} --at {n}`." for n in (7, 9))
+    conditions = [condition("Ready", "BackupUnavailable")]
+    blocked = cluster(phase="Blocked", bootstrap=None, message=message, conditions=conditions)
+    assert [step.command for step in next_steps(replace(HEALTHY, cluster=blocked))] == [
+        f"kubectl etcd restore a --from b.{n} --at {n} -n team --context=prod" for n in (7, 9)
+    ]
+
+
+def test_status_shows_the_warning_of_a_ready_binding() -> None:
+    degraded = condition("Degraded", "ControllersNotFound", "The selector matches no pod.", "True")
+    spec = {"clusterRef": {"name": "a"}, "target": {"manual": {}}}
+    status = {"phase": "Bound", "conditions": [degraded]}
+    binding = ApiServerBinding.model_validate({"metadata": {"name": "api"}, "spec": spec, "status": status})
+    assert "api, Bound: The selector matches no pod." in show(bindings=[binding])
 
 
 def test_status_shows_the_expiry_of_each_client() -> None:

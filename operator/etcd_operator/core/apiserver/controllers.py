@@ -29,7 +29,7 @@ _KUBEADM_COMMAND = (
     " control plane node, and later move both files back."
 )
 _HOSTED_COMMAND = (
-    "In a hosted control plane, run `kubectl scale deployment/NAME --replicas=0` for each, and later scale them up."
+    "In a hosted control plane, run `kubectl scale -n NAMESPACE deploy/NAME --replicas=0` for each, and later scale up."
 )
 
 
@@ -162,7 +162,7 @@ def advise_manual_restart(groups: Sequence[Controllers], prefixes: Iterable[str]
     manual = [group for group in groups if group.is_bound and not group.is_restartable]
     unbound = sorted(set(prefixes) - {group.api_server.prefix for group in groups})
     names = [f"ApiServerBinding {group.binding.namespace}/{group.binding.name}" for group in manual]
-    names += [f"the API server with the prefix {prefix}" for prefix in unbound]
+    names += [f"any API server that uses the prefix {prefix} of this EtcdCluster" for prefix in unbound]
     if not names:
         return None
     kinds = {group.api_server.kind for group in manual} | ({"manual"} if unbound else set())
@@ -170,6 +170,7 @@ def advise_manual_restart(groups: Sequence[Controllers], prefixes: Iterable[str]
         f"The operator cannot restart the controllers of {list_names(names, limit=3)}, whose garbage collector can"
         " delete restored objects. Stop kube-controller-manager and kube-scheduler before the data changes, and start"
         " them afterward. If it has already changed, restart them now.",
+        "Check spec.controllerSelector." if any("controllerSelector" in item.binding.spec for item in manual) else None,
         _KUBEADM_COMMAND if kinds & {"kubeadm", "manual"} else None,
         _HOSTED_COMMAND if kinds - {"kubeadm"} else None,
     )

@@ -154,6 +154,16 @@ def test_choice_for_a_blocked_rebuild_is_reported_until_the_store_has_it(world: 
     assert (rebuild(world, source), key_count(world)) == ([], 100)
 
 
+def test_candidate_that_was_not_chosen_is_listed_as_held(world: Simulation) -> None:
+    replace_all_keys(world)
+    stop_runs(world)
+    _, smaller = rebuild(world)
+    world.user.correct_bootstrap("a", smaller)
+    world.run_until(lambda: world.is_ready(*CLUSTER))
+    world.settle()
+    assert {backup["keys"] for backup in world.status(*SCHEDULE)["heldBackups"]} == {10, 100}
+
+
 def test_cluster_with_a_point_never_starts_empty(world: Simulation) -> None:
     start(world)
     point = {"name": last_backup(world).name, "revision": last_backup(world).revision}

@@ -65,7 +65,8 @@ def find_pause(observed: Observation) -> Pause:
     if pause or not would_ask:
         return pause
     known_to_store = replace(known, history=tuple(choice.entry for choice in observed.stored_acceptances))
-    return Pause(histories=other_histories(catalog, known_to_store), is_unconfirmed=True)
+    histories = other_histories(catalog, known_to_store)
+    return Pause(histories=histories, stored=(catalog.held_backups or ()) if histories else (), is_unconfirmed=True)
 
 
 def describe_shared_store(observed: Observation) -> str:
