@@ -137,7 +137,7 @@ def test_failover_is_reported_until_it_is_accepted(world: Simulation, fields: Ma
 
 
 @pytest.mark.parametrize("source", [FROM_SCHEDULE, {"store": STORE}], ids=["schedule", "store"])
-def test_choice_for_a_blocked_rebuild_is_reported_until_the_store_has_it(world: Simulation, source: Manifest) -> None:
+def test_choice_for_a_blocked_rebuild_reaches_the_store_at_once(world: Simulation, source: Manifest) -> None:
     replace_all_keys(world)
     stop_runs(world)
     held, _ = rebuild(world, source)
@@ -148,9 +148,7 @@ def test_choice_for_a_blocked_rebuild_is_reported_until_the_store_has_it(world: 
     world.run_until(lambda: world.is_ready(*CLUSTER))
     world.user.edit(*CLUSTER, bootstrap={"from": {"name": None, "revision": None}})
     world.settle()
-    assert (world.is_ready(*CLUSTER), key_count(world), is_paused(world)) == (True, 100, True)
-    accept_as_printed(world)
-    assert not is_paused(world)
+    assert (world.is_ready(*CLUSTER), key_count(world), is_paused(world)) == (True, 100, False)
     assert (rebuild(world, source), key_count(world)) == ([], 100)
 
 
@@ -158,9 +156,10 @@ def test_candidate_that_was_not_chosen_is_listed_as_held(world: Simulation) -> N
     replace_all_keys(world)
     stop_runs(world)
     _, smaller = rebuild(world)
+    world.jobs.are_backups_slow = True
     world.user.correct_bootstrap("a", smaller)
     world.run_until(lambda: world.is_ready(*CLUSTER))
-    world.settle()
+    world.run(5)
     assert {backup["keys"] for backup in world.status(*SCHEDULE)["heldBackups"]} == {10, 100}
 
 

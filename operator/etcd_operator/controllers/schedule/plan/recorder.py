@@ -6,6 +6,7 @@ from enum import Enum, auto
 from itertools import takewhile
 
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.controllers.schedule.plan.catalog import find_pause
 from etcd_operator.controllers.schedule.plan.runs import Run
 from etcd_operator.controllers.schedule.plan.store_check import checked_catalog
 from etcd_operator.controllers.schedule.resources import (
@@ -180,7 +181,7 @@ def _is_of_earlier_data(observed: Observation, backup: BackupRecord) -> bool:
 
 
 def _needs_base(observed: Observation) -> bool:
-    if _has_unstored_history(observed):
+    if _has_unstored_history(observed) or _has_unstored_choice(observed):
         return True
     can_run = not observed.is_suspended and observed.cluster_spec is not None
     if can_run and any(backup in observed.misconfigured_backups for backup in observed.backups[-1:]):
@@ -205,6 +206,15 @@ def _has_unstored_history(observed: Observation) -> bool:
         return True
     requests = set(request_entries(history)).difference(*(backup.contents.history for backup in completed))
     return bool(requests) and not _may_share_store_with_original(observed)
+
+
+def _has_unstored_choice(observed: Observation) -> bool:
+    """Whether the user has chosen between the store's candidates, and no backup has recorded that choice."""
+    if observed.is_suspended or not observed.cluster.is_available:
+        return False
+    has_backup = any(backup.completed and backup.timeline_id == observed.timeline_id for backup in observed.backups)
+    pause = find_pause(observed)
+    return not has_backup and bool(pause) and pause.is_unconfirmed
 
 
 def _may_share_store_with_original(observed: Observation) -> bool:
