@@ -42,6 +42,7 @@ nav:
   - Home:
       - Overview: index.md
       - getting-started.md
+      - concepts/backup-and-recovery.md
       - how-to/run-demo.md
       - reference/limitations.md
       - reference/compatibility.md
@@ -52,7 +53,7 @@ nav:
       - Common tasks:
           - how-to/production-cluster.md
           - how-to/bind-hosted.md
-          - how-to/schedule-backups.md
+          - how-to/back-up.md
           - how-to/restore.md
           - how-to/recover-disaster.md
           - how-to/test-disaster-recovery.md
@@ -66,12 +67,8 @@ nav:
       - Run a cluster:
           - how-to/customize-pods.md
           - how-to/gitops.md
-          - how-to/scale.md
           - how-to/change-configuration.md
-          - how-to/downgrade-etcd.md
-          - how-to/etcd-image.md
           - how-to/expand-storage.md
-          - how-to/node-maintenance.md
           - how-to/replace-member.md
           - how-to/defragment.md
           - how-to/free-space.md
@@ -85,27 +82,21 @@ nav:
           - how-to/network-policies.md
           - how-to/restrict-users.md
           - how-to/enable-authentication.md
-          - how-to/own-ca.md
           - how-to/cert-manager.md
           - how-to/rotate-ca.md
-          - how-to/proxy-statistics.md
       - Backup and recovery:
-          - how-to/back-up.md
           - how-to/encrypt-backups.md
           - how-to/point-in-time-recovery.md
           - how-to/undelete.md
-          - how-to/restore-new-cluster.md
           - how-to/import-snapshot.md
           - how-to/recover-quorum.md
       - API servers:
           - how-to/external-etcd.md
-          - how-to/bind-kubeadm.md
           - how-to/separate-events.md
           - how-to/recover-kubeadm.md
       - Migrate to the operator:
           - how-to/migrate-stacked.md
           - how-to/migrate-external.md
-          - how-to/migrate-apiserver.md
   - Troubleshooting:
       - troubleshooting/index.md
       - troubleshooting/cluster.md

@@ -90,7 +90,7 @@ def test_second_kind_cluster_stores_its_objects_in_the_etcd(user: Workstation) -
 
 def test_binding_names_a_read_only_directory(user: Workstation) -> None:
     user.run(f"{ON_TENANT_NODE} mount --mkdir -t tmpfs -o ro none {PKI_FOLDER}")
-    store_kubeconfig, create_binding, _ = guide("bind-kubeadm.md", "Steps")
+    store_kubeconfig, create_binding, _ = guide("external-etcd.md", "Bind the control plane")
     user.run(store_kubeconfig + create_binding)
     user.wait_until(f"kubectl get apiserverbinding sample --output=json | grep '{PKI_FOLDER} is read-only'")
     assert_tenant_has_its_data_and_accepts_writes(user, "refused")
@@ -98,7 +98,7 @@ def test_binding_names_a_read_only_directory(user: Workstation) -> None:
 
 
 def test_second_cluster_is_bound(user: Workstation) -> None:
-    *_, wait_for_binding = guide("bind-kubeadm.md", "Steps")
+    *_, wait_for_binding = guide("external-etcd.md", "Bind the control plane")
     assert "Bound" in user.run(wait_for_binding)
     assert_tenant_has_its_data_and_accepts_writes(user, "bound")
 
