@@ -1,7 +1,7 @@
 """Checks the size of JSON and YAML from untrusted sources before it is parsed.
 
 A limit in bytes is not enough. In Python, the three bytes `{},` become an object of 72 bytes, a YAML alias can expand
-exponentially, and deep nesting overflows the stack. docs/content/reference/input-limits.md lists all budgets.
+exponentially, and deep nesting overflows the stack. docs/content/reference/input-limits.md lists the main limits.
 """
 
 import json
