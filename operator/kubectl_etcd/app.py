@@ -48,18 +48,18 @@ Schedule = Annotated[
 ]
 Overwrite = Annotated[bool, Option("--overwrite", help="Overwrite existing files.")]
 FromBackup = Annotated[
-    str | None, Option("--from", metavar="BACKUP", help="Backup to read. With --at, the backup to start from.")
+    str | None, Option("--from", metavar="BACKUP", help="Backup to read. With --at, the base backup.")
 ]
 At = Annotated[
     str | None, Option(metavar="POINT", help='A time such as 2026-01-31T14:02:00Z or "15m ago", or a revision.')
 ]
-Latest = Annotated[bool, Option("--latest", help="Read the newest data in the store, including the recorded writes.")]
+Latest = Annotated[bool, Option("--latest", help="Read the latest point in the store, including continuous backup.")]
 IdentitySecret = Annotated[
     str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
 ]
 ExpiresAfter = Annotated[
     str | None,
-    Option(metavar="DURATION", help="How long the request is valid. Default: 30 minutes, plus about 9 for each GiB."),
+    Option(metavar="DURATION", help="Time limit until the data starts to change. Default: 30m, plus about 9m per GiB."),
 ]
 
 DEFAULT_TIMEOUT = "30m"
@@ -106,6 +106,25 @@ def _data_options(
     )
 
 
+def _check_file_flags(
+    file: Path | None, sha256: str | None, allow_missing_checksum: bool, storage_class: str | None, size: str | None
+) -> None:
+    """Check the flags that apply only to `restore --from-file`."""
+    from etcd_operator.api.units import Quantity
+
+    if not file and (sha256 is not None or allow_missing_checksum):
+        raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
+    if not file and (storage_class is not None or size is not None):
+        raise BadParameter("--storage-class and --storage-size require --from-file.")
+    if size is not None:
+        try:
+            Quantity(size)
+        except ValueError:
+            raise BadParameter("--storage-size must be a quantity, such as 20Gi.") from None
+    if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
+        raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
+
+
 @app.callback()
 def configure(
     ctx: Context,
@@ -150,7 +169,7 @@ def usage(
 ) -> None:
     """Show what takes the space in the database, and how to free it.
 
-    A temporary pod reads a snapshot from one member that responds. That needs no free quota. No value of a key is
+    A temporary pod analyzes a snapshot of one member, which works even if the quota is exhausted. No values are
     printed. With --from or --from-file, NAME is optional and provides only the quota.
     """
     from kubectl_etcd.commands.usage import show_usage
@@ -206,7 +225,7 @@ def backup(
     schedule: Annotated[
         str | None, Option(metavar="NAME", help="Use the store and encryption keys of this EtcdBackupSchedule.")
     ] = None,
-    claim: Annotated[str | None, Option(help="Store the backup on this PersistentVolumeClaim.")] = None,
+    claim: Annotated[str | None, Option(help="Store the backup on this PVC.")] = None,
     store: StoreFile = None,
     verify: Annotated[Literal["None", "Checksum", "Restore"], Option(help="How to verify the backup.")] = "Checksum",
     recipient: Annotated[
@@ -257,12 +276,12 @@ def accept(
     dry_run: DryRun = False,
     output: Format = None,
 ) -> None:
-    """Keep the present data in place of all that a store has of the cluster.
+    """Choose the current data as the source for disaster recovery.
 
-    Run this after a failover, or after you deleted most keys on purpose. A rebuild then uses this data without asking,
-    and earlier backups can expire. Never run it in a drill that uses the prefix of production.
+    Run this after a failover, or after you deleted most keys on purpose. A restore with --latest then uses this data
+    without asking, and earlier backups can expire. Never run it in a drill that uses the store of production.
 
-    The command takes a backup that contains the acceptance, and succeeds only when the store has it.
+    The command records your choice in a new backup.
     """
     from kubectl_etcd.commands.backups import accept_data
 
@@ -288,13 +307,13 @@ def backups(
     all_namespaces: AllNamespaces = False,
     output: Format = None,
 ) -> None:
-    """List backups, and the periods that continuous backup covers.
+    """List backups, and the recovery windows of continuous backup.
 
     By default, the command lists the EtcdBackups, including those of a deleted cluster. The newest is last.
 
-    With --schedule or --store, a temporary pod lists what the store has, and shows what restore --latest would do. No
-    EtcdBackup or EtcdCluster needs to exist. The pod has the helper settings of cluster NAME, or of the schedule's.
-    The column NOTE says why a backup never expires.
+    With --schedule or --store, a temporary pod lists the backups in the store, and shows what restore --latest would
+    restore. No EtcdBackup or EtcdCluster needs to exist. The pod uses spec.helpers of cluster NAME, or of the
+    schedule's cluster.
     """
     from kubectl_etcd.commands.backups import list_backups
     from kubectl_etcd.commands.store import delete_stored_backups, list_stored_backups, read_place
@@ -337,11 +356,11 @@ def restore(
         bool, Option("--allow-missing-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
     ] = False,
     storage_class: Annotated[
-        str | None, Option(metavar="CLASS", help="StorageClass of the claim for --from-file. Default: the members'.")
+        str | None, Option(metavar="CLASS", help="StorageClass of the PVC for --from-file. Default: the members'.")
     ] = None,
     storage_size: Annotated[
         str | None,
-        Option(metavar="SIZE", help="Size of the claim for --from-file. Default: enough for the file and the quota."),
+        Option(metavar="SIZE", help="Size of the PVC for --from-file. Default: enough for the file and the quota."),
     ] = None,
     prefix: Annotated[
         str | None, Option(metavar="KEY", help="Replace only the keys at and below this path, such as a tenant's.")
@@ -361,23 +380,17 @@ def restore(
 ) -> None:
     """Replace the data with a backup, a point in time or a file.
 
-    Later writes are lost. The command shows the exact point and the loss, and asks for confirmation. If the store has
-    several histories, it prints the command that restores each of them.
+    The command shows the recovery point, and asks for confirmation. It then takes a safety snapshot of the current
+    data, and restarts the members with the restored data. Later writes are lost. Use --rollback to undo a restore.
 
-    The data is read from --schedule or --store. The default is the cluster's schedule or, without one, the store of
-    its EtcdBackups. A backup in the store needs no EtcdBackup. A temporary pod reads the store for the preview. If you
-    may not create pods, there is no preview.
+    The data is read from --schedule or --store. The default is the store of the cluster's schedule, or else of its
+    EtcdBackups. If the store has several timelines, the command prints how to restore each of them.
 
-    By default, the current data is backed up first. That backup is called the safety snapshot. --from-file uploads the
-    file to a new PersistentVolumeClaim, which also receives the safety snapshot.
+    --from-file uploads the file to a new PVC, which also receives the safety snapshot.
 
-    If a new cluster is blocked by its spec.bootstrap, the command sets that field instead, and resets it when the
-    cluster is Ready. The default is then the store in that field.
+    With --prefix, etcd keeps running, and other keys do not change. Stop the clients of the prefix first.
 
-    The restore expires unless the members switch to the backup within --expires-after.
-
-    With --prefix, the command creates an EtcdKeyRestore instead. etcd keeps running, and other keys do not change. Stop
-    the clients of the prefix first. A safety snapshot is always taken, and --dry-run ends after the preview.
+    For a new cluster that waits for its initial data, the command sets spec.bootstrap.from instead.
     """
     from etcd_operator.api.units import Quantity
     from kubectl_etcd.commands.key_restore import restore_keys
@@ -395,16 +408,7 @@ def restore(
     if rollback and identity_secret:
         raise BadParameter("--identity-secret does not apply to --rollback.")
     data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
-    if not file and (sha256 is not None or allow_missing_checksum):
-        raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
-    if not file and (storage_class is not None or storage_size is not None):
-        raise BadParameter("--storage-class and --storage-size require --from-file.")
-    try:
-        claim_size = None if storage_size is None else Quantity(storage_size)
-    except ValueError:
-        raise BadParameter("--storage-size must be a quantity, such as 20Gi.") from None
-    if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
-        raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
+    _check_file_flags(file, sha256, allow_missing_checksum, storage_class, storage_size)
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(
@@ -434,7 +438,7 @@ def restore(
             safety_snapshot=safety_snapshot,
             identity_secret=identity_secret,
             storage_class=storage_class,
-            storage_size=claim_size,
+            storage_size=None if storage_size is None else Quantity(storage_size),
         )
     else:
         restore_data(
@@ -482,14 +486,14 @@ def undelete(
     dry_run: Annotated[bool, Option("--dry-run", help="End after the preview.")] = False,
     output: Format = None,
 ) -> None:
-    """Bring back deleted objects or keys, and keep all other writes.
+    """Restore deleted objects or keys, and keep all other writes.
 
-    etcd and its API servers keep running. The command shows a preview and asks for confirmation. An object returns
-    with what its deletion took along, except for what a controller creates again or would do harm with.
+    Restores each object and the dependents that were garbage-collected with it. Skips objects that controllers
+    recreate, such as Pods, and objects that could do harm, such as unfinished Jobs. The command shows a preview and
+    asks for confirmation. etcd and its API servers keep running.
 
-    Without --from and --at, the source is the moment before the named objects were deleted. That needs continuous
-    backup. Otherwise, it is the latest point in the store. A selection by --resource or --prefix alone names no object,
-    so it needs --from, --at or --latest.
+    By default, the objects are read from just before their deletion. Without continuous backup, they are read from the
+    latest backup. If you select only by --resource or --prefix, also pass --from, --at or --latest.
     """
     from kubectl_etcd.commands.key_restore import restore_keys
     from kubectl_etcd.model.key_restores import key_selection
@@ -535,8 +539,8 @@ def recover_quorum(
 ) -> None:
     """Recover from a permanent loss of quorum.
 
-    Writes that reached no surviving member are lost. If the command waits until the operator has completed or rejected
-    the request, it removes the request from spec.recovery.
+    The cluster restarts from the data of one member. Writes that did not reach that member are lost. The command sets
+    spec.recovery and, unless you pass --no-wait, resets it afterward.
     """
     from kubectl_etcd.commands import recover
 

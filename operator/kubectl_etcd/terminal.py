@@ -3,6 +3,7 @@
 import getpass
 import json
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -12,7 +13,9 @@ from rich.progress import (
     BarColumn,
     DownloadColumn,
     Progress,
+    SpinnerColumn,
     TaskProgressColumn,
+    TimeElapsedColumn,
     TimeRemainingColumn,
     TransferSpeedColumn,
 )
@@ -24,6 +27,8 @@ from kubectl_etcd.model.arguments import Output
 
 #: Lines are not wrapped in a pipe or file, so that tools such as grep see whole rows.
 _UNLIMITED_WIDTH = 10_000
+#: In a pipe or file, how often a message is repeated if only its percentage changes.
+_REPEAT_SECONDS = 10
 
 
 def console() -> Console:
@@ -59,24 +64,33 @@ def progress_bar() -> Iterator[Callable[[int, int], None]]:
 
 
 @contextmanager
-def status_lines() -> Iterator[Callable[[float, str], None]]:
-    """Yield a function that takes the elapsed seconds and a status message, and prints each new message.
+def status_lines() -> Iterator[Callable[[str], None]]:
+    """Yield a function that prints each new status message with the elapsed time. An empty message is not printed.
 
-    On a terminal, the percentage in a message becomes a bar below the lines, so it causes no new line.
+    A terminal also gets a live progress bar below the lines, which shows the percentage in the message.
     """
-    is_terminal, previous = sys.stderr.isatty(), None
+    is_terminal = sys.stderr.isatty()
+    started = printed_at = time.monotonic()
+    printed = ""
+    columns = (SpinnerColumn(), BarColumn(), TaskProgressColumn(), TimeElapsedColumn())
+    # Without soft_wrap, the display would insert line breaks into the commands in a message.
     with Progress(
-        BarColumn(), TaskProgressColumn(), console=Console(stderr=True), transient=True, disable=not is_terminal
+        *columns, console=Console(stderr=True, soft_wrap=True), transient=True, disable=not is_terminal
     ) as bar:
-        task = bar.add_task("operation", total=100, visible=False)
+        waiting = bar.add_task("waiting", total=None)
+        advancing = bar.add_task("advancing", total=100, visible=False)
 
-        def show(seconds: float, message: str) -> None:
-            nonlocal previous
-            text, percent = split_percentage(message) if is_terminal else (message, None)
-            bar.update(task, completed=percent or 0, visible=percent is not None, refresh=True)
-            if text != previous:
-                note(f"{seconds:4.0f}s  {text}")
-                previous = text
+        def show(message: str) -> None:
+            nonlocal printed, printed_at
+            text, percent = split_percentage(message)
+            bar.update(waiting, visible=percent is None)
+            bar.update(advancing, completed=percent or 0, visible=percent is not None, refresh=True)
+            line, now = text if is_terminal else message, time.monotonic()
+            is_new_step = text != split_percentage(printed)[0]
+            if line and line != printed and (is_new_step or now - printed_at >= _REPEAT_SECONDS):
+                note(f"{now - started:4.0f}s  {line}")
+                printed = line
+                printed_at = now
 
         yield show
 

@@ -22,7 +22,7 @@ from kubectl_etcd.model.backups import backup_table, choose_encryption, default_
 from kubectl_etcd.model.members import is_hibernated
 from kubectl_etcd.model.restore_windows import Windows, windows_view
 
-_STORE_HINT = "Backups outlive their EtcdBackups. To list those in a store, pass --store."
+_STORE_HINT = "A store can have backups without an EtcdBackup. To list them, pass --store."
 
 
 def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, output: Output | None) -> None:
@@ -49,7 +49,7 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
         return
     print_windows({item.metadata.name: windows for item in schedules if (windows := item.status.restore_windows)})
     if schedules:
-        terminal.note("\nA store can also have backups whose EtcdBackups were lost. To list all that it has, run:")
+        terminal.note("\nA store can also have backups without an EtcdBackup. To list all its backups, run:")
     for schedule in schedules:
         scope = kubectl.scope(schedule.metadata.namespace)
         terminal.note(f"  kubectl etcd backups {scope} --schedule {schedule.metadata.name}")
@@ -59,7 +59,7 @@ def _read_schedules(kubectl: Kubectl, cluster: str | None) -> list[EtcdBackupSch
     try:
         schedules = objects.list_all(kubectl, EtcdBackupSchedule)
     except KubectlError as error:
-        terminal.note(f"The restore windows are unknown: {error}")
+        terminal.note(f"The recovery windows are unknown: {error}")
         return []
     return [schedule for schedule in schedules if cluster in (None, schedule.spec.cluster_ref.name)]
 

@@ -42,9 +42,9 @@ def check_active(kubectl: Kubectl, cluster: EtcdCluster) -> None:
 
 def describe(kubectl: Kubectl, subject: Resource, consequences: Sequence[str]) -> None:
     """Show the object that a command changes, and the consequences."""
-    target = f"{subject.info.kind} {subject.metadata.name} in namespace {subject.metadata.namespace}"
+    heading = f"{subject.info.kind} {subject.metadata.name} in namespace {subject.metadata.namespace}"
     context = kubectl.current_context()
-    terminal.note(f"{target} (context {context}):" if context else f"{target}:")
+    terminal.note(f"{heading} (context {context}):" if context else f"{heading}:")
     for consequence in consequences:
         terminal.note(f"  - {consequence}")
 
@@ -191,7 +191,7 @@ def _poll(
             elif now - last_response >= _SILENCE_SECONDS:
                 progress = OPERATOR_IS_SILENT
             elapsed = now - started
-            show(elapsed, progress.message)
+            show(progress.message)
             if progress.done:
                 return manifest
             if elapsed >= seconds:

@@ -71,7 +71,7 @@ def restore_keys(
     finished = changes.finish(kubectl, EtcdKeyRestore, confirmed, options, verb="confirmed", check=key_restore_progress)
     if finished and (result := finished.status.result):
         for title, names in (
-            ("Skipped, because of objects that were created after the preview:", result.skipped),
+            ("Skipped because of new conflicts since the preview:", result.skipped),
             ("Deleted again:", result.deleted),
         ):
             if names:
@@ -82,5 +82,5 @@ def _read_log(kubectl: Kubectl, restore: EtcdKeyRestore) -> str:
     try:
         return kubectl.run("logs", preview_pod_name(restore), f"--container={STORE_CONTAINER}")
     except KubectlError as error:
-        terminal.note(f"Warning: Long lists are cut, because the pod's log is unavailable: {error}")
+        terminal.note(f"Warning: The preview may omit objects, because the pod's log is unavailable: {error}")
         return ""

@@ -132,7 +132,7 @@ def roll_back(
 
 
 def _check_no_later_prefix_restore(kubectl: Kubectl, cluster: str, restore: str, restored_at: datetime | None) -> None:
-    """Raise `CommandError` if the user probably wants to undo `restore --prefix`. A rollback would rewind all keys."""
+    """Raise `CommandError` if the user probably wants to undo `restore --prefix`. A rollback would replace all keys."""
     for other in objects.list_for(kubectl, EtcdKeyRestore, cluster):
         created_at, snapshot = other.metadata.creation_timestamp, other.status.safety_snapshot
         is_earlier = created_at and restored_at and created_at < restored_at

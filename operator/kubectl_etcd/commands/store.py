@@ -22,7 +22,8 @@ from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.problem import list_names
+from etcd_operator.core.percentage import format_percentage
+from etcd_operator.core.problem import counted, list_names
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
@@ -77,11 +78,11 @@ def list_stored_backups(
     _print_catalog(query.part_of(catalog), query, store_url(place.store), is_verified=verify, output=output)
     backups = query.part_of(catalog).backups
     if count := len(catalog.backups) - len(backups):
-        terminal.note(f"The store also has {count} backups of other clusters. To list them, pass --store instead.")
+        terminal.note(f"The store also has {counted(count, 'backup')} of other clusters. To list all, pass --store.")
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
-        raise CommandError(f"{count} of {len(backups)} backups cannot be restored.")
+        raise CommandError(f"{count} of {counted(len(backups), 'backup')} cannot be restored.")
     if damaged:
-        raise CommandError(f"The restore windows omit these damaged segments: {list_names(damaged)}.")
+        raise CommandError(f"The recovery windows omit these damaged segments: {list_names(damaged)}.")
 
 
 def delete_stored_backups(
@@ -96,7 +97,7 @@ def delete_stored_backups(
     review = review_catalog(catalog, query, now)
     deleted = [backup for backup in catalog.backups if backup.name in backups]
     terminal.note(terminal.render(stored_backup_table(deleted, review, now, is_verified=False)))
-    terminal.note("These backups, and the segments that only they need, will be deleted permanently.")
+    terminal.note(f"{counted(len(deleted), 'backup')} will be deleted permanently, with any segments left unused.")
     if not yes:
         terminal.confirm(backups[0], subject="first backup")
     task = _store_task(place.store, cluster, "delete", *backups)
@@ -158,17 +159,17 @@ def read_catalog(
     task = _store_task(store, cluster, "list", *(["--verify"] if verify else []))
     deadline = _VERIFY_DEADLINE_SECONDS if verify else _DEADLINE_SECONDS
     pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)
-    terminal.note(f"Reading {store_url(store)} with the temporary Pod {task.name} ({agent.image}).")
-    reported = set()
+    activity = f"Reading {store_url(store)} with the temporary Pod {task.name} ({agent.image})"
+    with terminal.status_lines() as show:
 
-    def show_position(line: str) -> None:
-        position = line.partition(" {")[0]
-        if position not in reported and position.replace("/", "").isdecimal():
-            terminal.note(f"Read {position} backups.")
-            reported.add(position)
+        def show_position(line: str) -> None:
+            done, _, total = line.partition(" {")[0].partition("/")
+            if done.isdecimal() and total.isdecimal():
+                show(f"{activity} {format_percentage(int(done), int(total))}.")
 
-    policy = task.build_policy({})
-    _, log = run_agent(kubectl, pod, policy, show_position, field="count", outcome="The store was not read")
+        show(f"{activity}.")
+        policy = task.build_policy({})
+        _, log = run_agent(kubectl, pod, policy, show_position, field="count", outcome="The store was not read")
     try:
         return parse_log(log)
     except ValueError as error:

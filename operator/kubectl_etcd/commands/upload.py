@@ -43,7 +43,7 @@ from kubectl_etcd.model.uploads import (
 
 _BLOCK_BYTES = 256 << 10
 _CLAIM_ADVICE = (
-    "To change the claim, pass --storage-class or --storage-size, or set spec.objectMetadata of the EtcdCluster."
+    "To change the PVC, pass --storage-class or --storage-size, or set spec.objectMetadata of the EtcdCluster."
 )
 _POD_ADVICE = "To change the pod, set spec.helpers of the EtcdCluster."
 
@@ -95,7 +95,7 @@ def restore_file(
         return
 
     with ExitStack() as claim_cleanup:
-        terminal.note(f"Creating PersistentVolumeClaim and Pod {upload.name} for the upload.")
+        terminal.note(f"Creating the PVC and the Pod {upload.name} for the upload.")
         create_temporary(claim_cleanup, kubectl, claim)
         with ExitStack() as pod_cleanup:
             create_temporary(pod_cleanup, kubectl, pod)
@@ -103,7 +103,7 @@ def restore_file(
             wait_until_started(kubectl, upload.name, UPLOAD_CONTAINER, outcome="No restore was started", advice=advice)
             _send(kubectl, path, upload)
         _check_unchanged(kubectl, cluster)
-        # Keep the claim from here on. Even a create request that times out may have created the EtcdRestore.
+        # Keep the PVC from here on. Even a create request that times out may have created the EtcdRestore.
         claim_cleanup.pop_all()
     _restore(kubectl, manifest, upload, options, namespace=cluster.metadata.namespace)
 
@@ -150,7 +150,7 @@ def _check_unchanged(kubectl: Kubectl, cluster: EtcdCluster) -> None:
 
 
 def _restore(kubectl: Kubectl, manifest: Manifest, upload: Upload, options: ChangeOptions, *, namespace: str) -> None:
-    """Create the EtcdRestore. Delete the claim if it is known to be unneeded, and otherwise say how to delete it."""
+    """Create the EtcdRestore. Delete the PVC if it is known to be unneeded, and otherwise say how to delete it."""
     name = manifest["metadata"]["name"]
     last_seen: EtcdRestore | None = None
 
@@ -164,11 +164,11 @@ def _restore(kubectl: Kubectl, manifest: Manifest, upload: Upload, options: Chan
         changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=check)
     finally:
         if last_seen and is_claim_unneeded(last_seen):
-            terminal.note(f"Deleting PersistentVolumeClaim {upload.name}, which holds no safety snapshot.")
+            terminal.note(f"Deleting PVC {upload.name}, which holds no safety snapshot.")
             delete_temporary(kubectl, "PersistentVolumeClaim", upload.name)
         else:
             scope = kubectl.scope(namespace)
-            terminal.note(f"PersistentVolumeClaim {upload.name} keeps the uploaded file and any safety snapshot.")
+            terminal.note(f"PVC {upload.name} keeps the uploaded file and any safety snapshot.")
             terminal.note(f"When EtcdRestore {name} has finished and you need neither, run:")
             if manifest["spec"]["safetySnapshot"]:
                 terminal.note(f"  kubectl delete etcdbackups -l {SAFETY_SNAPSHOT_LABEL}={name} {scope}")

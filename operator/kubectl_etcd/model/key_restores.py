@@ -11,6 +11,7 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.keyspace.report import parse_preview_log
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import counted
 from kubectl_etcd.model.formats import moment, table
 from kubectl_etcd.model.progress import OperationError, Progress
 
@@ -46,14 +47,14 @@ def preview_progress(restore: EtcdKeyRestore) -> Progress:
         advice = "Run the command again with --identity-secret, or name another backup with --from."
         raise OperationError(f"{ready.message} {advice}")
     if restore.status.phase in ("AwaitingConfirmation", "Failed"):
-        return Progress("The preview has ended.", done=True)
-    return Progress(f"{restore.status.phase}: {restore.status.message}")
+        return Progress("", done=True)
+    return Progress(restore.status.message or "")
 
 
 def key_restore_progress(restore: EtcdKeyRestore) -> Progress:
     if restore.status.phase == "Failed":
         raise OperationError(f"EtcdKeyRestore {restore.metadata.name} failed. {restore.status.message}")
-    return Progress(f"{restore.status.phase}: {restore.status.message}", done=restore.status.phase == "Completed")
+    return Progress(restore.status.message or "", done=restore.status.phase == "Completed")
 
 
 def preview_view(restore: EtcdKeyRestore, log: str, now: datetime) -> Group:
@@ -68,10 +69,10 @@ def preview_view(restore: EtcdKeyRestore, log: str, now: datetime) -> Group:
     actions = ("create", "overwrite", "delete", "skip") if restore.spec.mode == "Replace" else ("create", "skip")
     rows = ([counts.name, *(getattr(counts, action) for action in actions)] for counts in preview.resources)
     taken = f", as of {moment(source.time, now)}" if source.time else ""
-    replayed = f" and the recorded writes up to revision {source.location.revision}" if source.location.revision else ""
+    replayed = f", replayed up to revision {source.location.revision}" if source.location.revision else ""
     lines: list[RenderableType] = [Text(f"Backup {source.location.stored_name}{replayed}{taken}", "bold")]
     if restore.status.deleted_at:
-        lines.append(Text(f"That is just before the deletion began, at {moment(restore.status.deleted_at, now)}."))
+        lines.append(Text(f"This is just before the deletion began, at {moment(restore.status.deleted_at, now)}."))
         lines.append(Text("For objects that were deleted earlier, pass an earlier time with --at."))
     lines += ["", table(["RESOURCE", *map(str.upper, actions)], rows)]
     objects, conflicts = parse_preview_log(log)
@@ -79,10 +80,11 @@ def preview_view(restore: EtcdKeyRestore, log: str, now: datetime) -> Group:
         objects, conflicts = [], list(preview.conflicts)
     elif not log or len(objects) != sum(counts.create for counts in preview.resources):  # The log can be rotated.
         objects, conflicts = list(preview.objects), list(preview.conflicts)
-    heading = "Missing:" if restore.status.phase == "Failed" else "To restore:"
-    for title, texts in ((Text(heading, "bold"), objects), (Text("Left out:", "bold yellow"), conflicts)):
-        if texts:
-            lines += ["", title, *(Text(f"  {text}") for text in texts)]
+    if objects:
+        heading = "Missing:" if restore.status.phase == "Failed" else "To restore:"
+        lines += ["", Text(heading, "bold"), *(Text(f"  {name}") for name in objects)]
+    if conflicts:
+        lines += ["", *(Text(conflict, "yellow") for conflict in conflicts)]
     return Group(*lines)
 
 
@@ -90,19 +92,16 @@ def key_restore_consequences(restore: EtcdKeyRestore) -> list[str]:
     """Return what the user agrees to. The status must have a preview."""
     assert restore.status.preview is not None
     counts = restore.status.preview.resources
-    creations = sum(item.create for item in counts)
-    controllers = [f"Warning: {restore.status.warning}"] if restore.status.warning else []
+    created = counted(sum(item.create for item in counts), "key")
+    warnings = filter(None, (*restore.status.preview.warnings, restore.status.warning))
     if restore.spec.mode == "Missing":
-        return [
-            f"{creations} keys are created. No key is overwritten or deleted.",
-            "Controllers act on the restored objects at once. The contents of deleted volumes do not return.",
-            *restore.status.preview.warnings,
-            *controllers,
+        effects = [f"{created} will be created. No existing key will change."]
+    else:
+        overwrites = sum(item.overwrite for item in counts)
+        deletions = sum(item.delete for item in counts)
+        effects = [
+            f"{created} will be created, {overwrites} overwritten and {deletions} deleted.",
+            f"Writes under {restore.spec.keys.prefix} since the backup will be lost. A safety snapshot is taken first.",
+            "Keep the clients of the prefix stopped until the restore has completed.",
         ]
-    overwrites, deletions = sum(item.overwrite for item in counts), sum(item.delete for item in counts)
-    return [
-        f"All writes under {restore.spec.keys.prefix} since the backup are lost, except keys that have a lease.",
-        f"{creations} keys are created, {overwrites} are overwritten, and {deletions} are deleted.",
-        "The current data is backed up first. Keep the clients of the prefix stopped until the restore has completed.",
-        *controllers,
-    ]
+    return [*effects, *(f"Warning: {warning}" for warning in warnings)]

@@ -102,7 +102,7 @@ def check_replaceable(cluster: EtcdCluster, member: str) -> None:
         raise CommandError(f"Member {member} cannot be replaced while the spec is invalid. Correct the spec first.")
     healthy = {entry.name for entry in cluster.status.members if entry.healthy}
     if others := [name for name in members if name != member and name not in healthy]:
-        raise CommandError(f"Member {member} cannot be replaced until {' and '.join(others)} is healthy.")
+        raise CommandError(f"Member {member} cannot be replaced while others are unhealthy: {', '.join(others)}.")
 
 
 def find_leader(cluster: EtcdCluster, reports: Mapping[str, MemberReport]) -> str:

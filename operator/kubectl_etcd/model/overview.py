@@ -15,6 +15,7 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.core.kube.conditions import STALE_REASONS, as_json, find_condition
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
+from etcd_operator.core.problem import sentences
 from kubectl_etcd.model.backups import latest_backup, taken_at
 from kubectl_etcd.model.members import CONTAINER, advised_recovery, is_hibernated
 from kubectl_etcd.model.sources import prefer_recording
@@ -94,8 +95,8 @@ def alarms(overview: Overview) -> list[str] | None:
 
 
 def other_findings(cluster: EtcdCluster) -> list[Condition]:
-    """Return the abnormal conditions whose messages are not already part of status.message."""
-    shown = cluster.status.message or ""
+    """Return the abnormal conditions whose messages are not already part of status.message or status.members."""
+    shown = sentences(cluster.status.message, *(member.message for member in cluster.status.members))
     findings = []
     for condition in cluster.status.conditions:
         if condition.reason not in _NORMAL_REASONS and condition.message not in shown:
@@ -124,54 +125,86 @@ def active_restores(overview: Overview) -> list[EtcdRestore]:
 def next_steps(overview: Overview) -> list[NextStep]:
     """Return the commands to run next. Commands that only read come before commands that can lose data."""
     cluster = overview.cluster
-    name = cluster.metadata.name
     reasons = {condition.reason for condition in cluster.status.conditions}
-    steps = []
-    if stale_reasons(overview):
-        steps.append(("Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"))
-    if cluster.spec.paused:
-        steps.append(("Let the operator make changes again", f"etcd resume {name}"))
-    if is_hibernated(cluster):
-        steps.append(("Start the cluster again", f"etcd resume {name}"))
-    elif Reason.HIBERNATION_BLOCKED in reasons:
-        steps.append(("Withdraw the request to hibernate", f"etcd resume {name}"))
-    unfinished = [entry.metadata.name for entry in overview.migrations or () if entry.status.phase != "Completed"]
-    steps += [("Inspect the migration", f"etcd migrate status {migration}") for migration in unfinished]
-    restores = [entry.metadata.name for entry in active_restores(overview)]
-    steps += [("Inspect the restore", f"describe etcdrestore {restore}") for restore in restores]
-    if cluster.status.phase in _PHASES_IN_PROGRESS:
-        steps.append(("Follow the progress", f"etcd status {name} --watch"))
-    elif Reason.UNEXPECTED_DATA in reasons and cluster.status.bootstrap is None:
-        steps += _initial_data_steps(overview)
-    elif Reason.BACKUP_UNAVAILABLE in reasons and cluster.status.bootstrap is None:
-        steps.append(("Correct spec.bootstrap, unless the message names another cause", f"edit etcdcluster {name}"))
-    else:
-        steps += _member_steps(overview)
-    if Reason.FENCED in reasons and not overview.migrations:
-        steps.append(("Find the migration that copies from this cluster", "get etcdmigrations -A"))
-    if cluster.status.phase == "QuorumLost":
-        steps += _quorum_loss_steps(overview)
-    if alarms(overview):
-        steps.append(("List all active alarms", f"etcd ctl {name} -- alarm list"))
-    if reasons & {Reason.NO_SPACE_ALARM, Reason.QUOTA_NEARLY_FULL}:
-        steps.append(("Find what takes the space", f"etcd usage {name}"))
-        steps.append(("Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"))
-    if reasons.intersection(_SPEC_REASONS):
-        steps.append(("Correct the spec", f"edit etcdcluster {name}"))
-    if Reason.IN_USE in reasons:
-        steps.append(("List the bindings that the deletion waits for", "get apiserverbindings -A"))
-    if Reason.DOWNGRADE_REJECTED in reasons:
-        steps.append(("Keep the running version", f"etcd downgrade {name} --cancel"))
+    steps = [
+        *_operator_steps(overview, reasons),
+        *_operation_steps(overview),
+        *_availability_steps(overview, reasons),
+        *_alarm_steps(overview, reasons),
+        *_request_steps(cluster.metadata.name, reasons),
+    ]
     if not steps and cluster.status.phase != "Ready":
-        steps.append(("Read the conditions and events", f"describe etcdcluster {name}"))
+        steps.append(("Read the conditions and events", f"describe etcdcluster {cluster.metadata.name}"))
     steps += _rollout_steps(cluster, reasons)
-    if Reason.ROOT_CERTIFICATE_SHARED in reasons:
-        steps.append(("Replace the client CA", _client_rotation_command(cluster)))
-    elif any(condition.type == "SpecWarning" for condition in cluster.status.conditions):
-        steps.append(("Review the settings in the warning", f"edit etcdcluster {name}"))
-    if backup := failed_backup(overview):
-        steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
+    steps += _warning_steps(overview, reasons)
     return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
+
+
+def _operator_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
+    """Yield the steps for a cluster that the operator does not act on."""
+    cluster = overview.cluster
+    resume = f"etcd resume {cluster.metadata.name}"
+    if stale_reasons(overview):
+        yield "Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"
+    if cluster.spec.paused:
+        yield "Let the operator make changes again", resume
+    if is_hibernated(cluster):
+        yield "Start the cluster again", resume
+    elif Reason.HIBERNATION_BLOCKED in reasons:
+        yield "Withdraw the request to hibernate", resume
+
+
+def _operation_steps(overview: Overview) -> Iterator[tuple[str, str]]:
+    for migration in overview.migrations or ():
+        if migration.status.phase != "Completed":
+            yield "Inspect the migration", f"etcd migrate status {migration.metadata.name}"
+    for restore in active_restores(overview):
+        yield "Inspect the restore", f"describe etcdrestore {restore.metadata.name}"
+
+
+def _availability_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
+    name, status = overview.cluster.metadata.name, overview.cluster.status
+    if status.phase in _PHASES_IN_PROGRESS:
+        yield "Follow the progress", f"etcd status {name} --watch"
+    elif Reason.UNEXPECTED_DATA in reasons and status.bootstrap is None:
+        yield from _initial_data_steps(overview)
+    elif Reason.BACKUP_UNAVAILABLE in reasons and status.bootstrap is None:
+        yield "Correct spec.bootstrap, unless the message names another cause", f"edit etcdcluster {name}"
+    else:
+        yield from _member_steps(overview)
+    if Reason.FENCED in reasons and not overview.migrations:
+        yield "Find the migration that copies from this cluster", "get etcdmigrations -A"
+    if status.phase == "QuorumLost":
+        yield from _quorum_loss_steps(overview)
+
+
+def _alarm_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
+    name = overview.cluster.metadata.name
+    if alarms(overview):
+        yield "List all active alarms", f"etcd ctl {name} -- alarm list"
+    if reasons & {Reason.NO_SPACE_ALARM, Reason.QUOTA_NEARLY_FULL}:
+        yield "Find what takes the space", f"etcd usage {name}"
+        yield "Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"
+
+
+def _request_steps(name: str, reasons: set[str]) -> Iterator[tuple[str, str]]:
+    """Yield the steps for a spec change or a deletion that the operator cannot carry out."""
+    if reasons.intersection(_SPEC_REASONS):
+        yield "Correct the spec", f"edit etcdcluster {name}"
+    if Reason.IN_USE in reasons:
+        yield "List the bindings that the deletion waits for", "get apiserverbindings -A"
+    if Reason.DOWNGRADE_REJECTED in reasons:
+        yield "Keep the running version", f"etcd downgrade {name} --cancel"
+
+
+def _warning_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
+    cluster = overview.cluster
+    if Reason.ROOT_CERTIFICATE_SHARED in reasons:
+        yield "Replace the client CA", _client_rotation_command(cluster)
+    elif find_condition(cluster.status.conditions, "SpecWarning"):
+        yield "Review the settings in the warning", f"edit etcdcluster {cluster.metadata.name}"
+    if backup := failed_backup(overview):
+        yield "Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"
 
 
 def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:
@@ -184,8 +217,11 @@ def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:
         return
     for schedule in schedules:
         own_name = schedule.metadata.name
-        yield f"See what schedule {own_name} has stored", f"etcd backups {name} --schedule {own_name}"
-        yield "Start the cluster with the latest of that data", f"etcd restore {name} --schedule {own_name} --latest"
+        yield f"List the backups of schedule {own_name}", f"etcd backups {name} --schedule {own_name}"
+        yield (
+            "Start the cluster from its latest point",
+            f"etcd restore {name} --schedule {own_name} --latest",
+        )
 
 
 def _client_rotation_command(cluster: EtcdCluster) -> str:
@@ -245,7 +281,7 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     if Reason.VOLUME_FAILED in reasons:
         return  # The data may be intact, and the status says how to repair the volume.
     if command := advised_recovery(cluster) or (Reason.NO_LEADER in reasons and f"etcd recover-quorum {name}"):
-        yield "Only if the failed members cannot return, recover from a survivor", command
+        yield "Only if the failed members cannot return, recover the quorum from a survivor", command
     if active_restores(overview):
         return  # Its message says how to proceed. If both restores ran, one would supersede the other.
     # A schedule's store can have backups even if all EtcdBackups were lost.

@@ -58,7 +58,7 @@ def until_ready(cluster: EtcdCluster, *, has_taken_effect: bool = True) -> Progr
 def replacement_progress(cluster: EtcdCluster, *, has_old_claim: bool) -> Progress:
     if has_old_claim and (refusal := _progressing_message(cluster, Reason.VOLUME_CHANGE_BLOCKED)):
         raise OperationError(f"{refusal} The request expires after 10 minutes.")
-    # A Ready status from before the request names no replacement either, so the claim must be gone too.
+    # A Ready status from before the request names no replacement either, so the PVC must be gone too.
     return until_ready(cluster, has_taken_effect=not has_old_claim and cluster.status.volume_replacement is None)
 
 
@@ -88,8 +88,8 @@ def resume_progress(cluster: EtcdCluster) -> Progress:
 def restart_progress(
     before: EtcdCluster, old_pods: Sequence[Pod], cluster: EtcdCluster, pods: Sequence[Pod]
 ) -> Progress:
-    # Users also request a restart to retry a rollout that the operator reverted. A RolloutReverted condition that
-    # existed before this request is therefore not a failure of this request.
+    # Users also request a restart to retry a rolling restart that the operator reverted. A condition that existed
+    # before this request is therefore not a failure of this request.
     reverted = _progressing_message(cluster, Reason.ROLLOUT_REVERTED)
     previous = find_condition(before.status.conditions, "Progressing")
     if reverted and previous not in cluster.status.conditions:
@@ -166,7 +166,7 @@ def backup_progress(backup: EtcdBackup) -> Progress:
     if is_completed and ready and ready.status != "True":
         raise OperationError(f"EtcdBackup {backup.metadata.name} is not Ready. {backup.status.message}")
     if is_completed and backup.spec.accept_cluster_id and not backup.status.accepted:
-        raise OperationError(f"EtcdBackup {backup.metadata.name} has no acceptance. {backup.status.message}")
+        raise OperationError(f"EtcdBackup {backup.metadata.name} did not accept the data. {backup.status.message}")
     return Progress(_describe(backup), done=is_completed)
 
 

@@ -1,4 +1,4 @@
-"""Parses the value of `--at`, and draws the restore windows."""
+"""Parses the value of `--at`, and draws the recovery windows."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -72,9 +72,9 @@ def windows_view(schedule: str, windows: Sequence[RestoreWindow], now: datetime)
             is_due = following is None and now < window.end + NEXT_SEGMENT_TIMEOUT
             period = "Not stored yet" if is_due else Text("Gap", "yellow")
             rows.append([period, end, until, duration(gap_end - window.end), None])
-    timeline = Text.assemble(f"{relative(windows[0].start, now)} ", _bar(windows, now), " now")
-    title = Text(f"Restore windows of schedule {schedule}:", "bold")
-    return Group(title, timeline, table(("PERIOD", "FROM", "TO", "LENGTH", "CLUSTER ID"), rows))
+    chart = Text.assemble(f"{relative(windows[0].start, now)} ", _bar(windows, now), " now")
+    title = Text(f"Recovery windows of schedule {schedule}:", "bold")
+    return Group(title, chart, table(("PERIOD", "FROM", "TO", "LENGTH", "TIMELINE ID"), rows))
 
 
 def _bar(windows: Sequence[RestoreWindow], now: datetime) -> Text:

@@ -1,7 +1,7 @@
 """Turns the flags of `restore` and `undelete` into a source, and previews the point that the operator will select.
 
 Only `core.catalog.selection` chooses a point. The source is submitted as the user gave it, because a name with a
-revision would count as the user's choice between histories.
+revision would count as the user's choice between timelines.
 """
 
 import shlex
@@ -249,7 +249,7 @@ def describe_unread_stores(inventory: Inventory, place: Place, known: KnownClust
     """Name the cluster's schedules with another store, which can have later backups whose EtcdBackups were lost."""
     schedules = inventory.schedules_of(known.key.partition("/")[2])
     return [
-        f"Schedule {name} has another store, which was not read: `kubectl etcd backups {scope} --schedule {name}`."
+        f"Schedule {name} uses another store, which was not read: `kubectl etcd backups {scope} --schedule {name}`."
         for name in (schedule.metadata.name for schedule in schedules if not place.has(schedule))
     ]
 
@@ -257,7 +257,7 @@ def describe_unread_stores(inventory: Inventory, place: Place, known: KnownClust
 def _ends(
     backups: Sequence[EtcdBackup], schedules: Sequence[EtcdBackupSchedule], known: KnownCluster, now: datetime
 ) -> Iterator[tuple[_End, str, str]]:
-    """Yield the end of the last backup and of each recording, with a description and the flags that restore it."""
+    """Yield the end of the last backup and of each recovery window, with a description and the flags to restore it."""
     if backup := latest_backup(item for item in backups if not _is_undone(_end_of(item), known)):
         name, url = backup.metadata.name, store_url(backup.spec.store)
         yield _end_of(backup), f"EtcdBackup {name} in {url} is from {timestamp(taken_at(backup))}", f"--from {name}"
@@ -265,7 +265,11 @@ def _ends(
         for window in (schedule.status.restore_windows or ())[-1:]:
             name, end = schedule.metadata.name, _End(time=window.end or now, cluster_id=window.cluster_id)
             if not _is_undone(end, known):
-                yield end, f"Schedule {name} has recorded until {timestamp(end.time)}", f"--schedule {name} --latest"
+                yield (
+                    end,
+                    f"Schedule {name} can restore up to {timestamp(end.time)}",
+                    f"--schedule {name} --latest",
+                )
 
 
 def _end_of(backup: EtcdBackup) -> _End:

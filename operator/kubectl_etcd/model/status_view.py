@@ -7,9 +7,11 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.base import Condition
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.api.cluster.access import AccessControlStatus
 from etcd_operator.api.cluster.defragmentation import DefragmentationStatus
+from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, CertificateStatus, MemberStatus
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
@@ -45,10 +47,12 @@ def cluster_view(overview: Overview) -> Group:
         parts.append(Text("The EtcdCluster is being deleted.", "bold yellow"))
     if cluster.status.message:
         parts.append(Text(cluster.status.message))
-    parts += [Text.assemble((f"{entry.reason}: ", "yellow"), entry.message) for entry in other_findings(cluster)]
+    parts += map(_finding, other_findings(cluster))
     if cluster.status.members:
         headers = ("MEMBER", "ROLE", "HEALTH", "VERSION", "DB SIZE", "IN USE", "NODE", "ZONE")
         parts += ["", table(headers, (_member_row(overview, member) for member in cluster.status.members))]
+    if problems := list(_member_problems(cluster.status.members)):
+        parts += ["", *problems]
     parts += ["", table(("", ""), ((Text(f"{label}:", "bold"), value) for label, value in _facts(overview)))]
     return Group(*parts, _SIZE_NOTE, *steps_view(next_steps(overview)))
 
@@ -82,6 +86,17 @@ def steps_view(steps: Sequence[NextStep]) -> Iterator[Text]:
         yield Text(f"  # {step.purpose}.")
         # A line break would separate a copied command from its --context.
         yield Text(f"  {step.command}", "cyan", no_wrap=True, overflow="ignore")
+
+
+def _finding(condition: Condition) -> Text:
+    label = f"Warning ({condition.reason})" if condition.type == "SpecWarning" else condition.reason
+    return Text.assemble((f"{label}: ", "yellow"), condition.message)
+
+
+def _member_problems(members: Sequence[MemberStatus]) -> Iterator[Text]:
+    for member in members:
+        if member.message and member.reason != Reason.HIBERNATED:
+            yield Text.assemble((f"{member.name}: ", "red" if member.healthy is False else "yellow"), member.message)
 
 
 def _member_row(overview: Overview, member: MemberStatus) -> tuple[object, ...]:

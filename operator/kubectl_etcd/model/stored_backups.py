@@ -79,7 +79,7 @@ def describe_kept(catalog: Catalog, review: Review) -> str:
 
 
 def check_deletion(catalog: Catalog, names: Collection[str], now: datetime) -> None:
-    """Raise `CommandError` if a backup does not exist, or if its deletion changes what a rebuild restores.
+    """Raise `CommandError` if a backup does not exist, or if its deletion changes the latest point.
 
     All backups of a cluster can be deleted together, as after a drill.
     """

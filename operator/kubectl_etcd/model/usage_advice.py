@@ -27,7 +27,7 @@ def choose_remedies(usage: Usage, cluster: str, quota_bytes: int | None) -> list
     The result is empty only if the database is known to be well below its quota.
     """
     if usage.size_bytes < _COMFORTABLE_FRACTION * (quota_bytes or EtcdClusterSpec().options.quota_backend_bytes.bytes):
-        text = "The quota is unknown, and the default one has enough room. To use that of a cluster, pass its name."
+        text = "The database fits into the default quota. To use a cluster's quota, pass the cluster's name."
         return [] if quota_bytes else [Remedy(text)]
     stored_bytes = max(usage.current_bytes + usage.history_bytes, 1)
     # The overhead grows with the entries, so it is divided between them.

@@ -103,9 +103,8 @@ def describe_unusable_backup(task: KeyRestoreTask, manifest: BackupManifest) -> 
         return f"Backup {manifest.name} in the store is not the one that was selected: its digest has changed."
     if manifest.cluster_id not in task.lineage:
         return (
-            f"Backup {manifest.name} is from {manifest.namespace}/{manifest.cluster} with the etcd cluster ID "
-            f"{manifest.cluster_id}, and unrelated to the data of this cluster. Choose another backup. To replace all "
-            "data with that backup, use an EtcdRestore."
+            f"Backup {manifest.name} is from {manifest.namespace}/{manifest.cluster} (timeline ID "
+            f"{manifest.cluster_id}), which is unrelated to the data of this cluster. Choose another backup."
         )
     if manifest.corrupt:
         return f"etcd reported inconsistent data when backup {manifest.name} was taken. Choose another backup."
@@ -163,14 +162,7 @@ class KeyRestore:
             if changes.refusal:
                 raise RefusedError(changes.refusal)
             if not changes.writes:
-                advice = (
-                    "Keys with a lease are never restored. If other keys are missing, choose a backup or a time from "
-                    "before their deletion."
-                )
-                raise RefusedError(
-                    f"There is nothing to restore: all {len(changes.skipped)} selected keys of the backup are skipped. "
-                    + ("The preview has the reasons." if changes.obstacles else advice)
-                )
+                raise RefusedError(_describe_empty_plan(changes))
             await self._prepare(comparison, changes)
             if self._task.replaces:
                 await asyncio.sleep(QUIET_SECONDS)
@@ -186,7 +178,7 @@ class KeyRestore:
         changes = self._plan(comparison if self._task.replaces else comparison.without_later_keys())
         if self._preview_id(comparison, changes) != confirmed.id:
             raise RefusedError(
-                "The preview is out of date. A selected key was deleted after it, or the conflicts have changed."
+                "The preview is out of date, because the selected keys or their conflicts have changed since then."
             )
         transactions = await self._prepare(comparison, changes)
         if self._pending(comparison, changes) and datetime.now(UTC) > confirmed.expires_at:
@@ -316,7 +308,7 @@ class KeyRestore:
             raise RefusedError(
                 f"The keys need about {needed_bytes / _MIB:.1f} MiB, and the database already uses "
                 f"{report.db_size_in_use // _MIB} MiB of its quota of {quota_bytes // _MIB} MiB. Raise "
-                "spec.options.quotaBackendBytes of the EtcdCluster, or free space with the help of kubectl etcd usage."
+                "spec.options.quotaBackendBytes of the EtcdCluster, or run kubectl etcd usage to see what to delete."
             )
         return build_transactions(changes.writes, comparison.resource_of, self._task.limits)
 
@@ -330,6 +322,15 @@ class KeyRestore:
         applied = await self._client.write_guarded(self._endpoint, writes)
         self._progress.done += len(writes)
         return [write.key for write, is_applied in zip(writes, applied, strict=True) if not is_applied]
+
+
+def _describe_empty_plan(changes: Changes) -> str:
+    if changes.obstacles:
+        return "There is nothing to restore: every selected object is skipped. The preview has the reasons."
+    return (
+        "There is nothing to restore: every selected key already exists or has a lease. If other keys are missing, "
+        "choose a backup or a time from before their deletion."
+    )
 
 
 def _log_written(keys: Set[bytes]) -> None:

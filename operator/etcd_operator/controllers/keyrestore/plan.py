@@ -10,7 +10,7 @@ from dataclasses import replace
 from pydantic import ValidationError
 
 from etcd_operator.api.key_restore import KeyRestorePhase, KeyRestorePreview, KeyRestoreResult
-from etcd_operator.controllers.keyrestore.resources import expiry_of
+from etcd_operator.controllers.keyrestore.resources import PREVIEW_ACTIVITY, expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
 from etcd_operator.core.apiserver.controllers import (
     advise_manual_restart,
@@ -29,7 +29,7 @@ from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.problem import Problem, counted, sentences
 from etcd_operator.core.steps import Create, Step, update_metadata
 from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
 
@@ -47,7 +47,7 @@ def cleanup_steps(observed: Observation) -> tuple[Step, ...]:
     """Stop the pods of a restore that has ended, and remove its finalizer.
 
     A pod that has its result remains as long as the EtcdKeyRestore, because its log lists the keys. A pod with a
-    PersistentVolumeClaim does not, because it would keep that claim from being deleted.
+    PVC does not, because it would keep that PVC from being deleted.
     """
     pods = observed.remaining_pods
     unwanted = [pod for pod in pods if mounts_claim(pod.spec) or not isinstance(helper_status(pod), Succeeded)]
@@ -82,16 +82,16 @@ def _progress(phase: KeyRestorePhase, message: str, *steps: Step) -> KeyRestoreP
 def _fail(observed: Observation, reason: str, cause: str) -> KeyRestorePlan:
     outcome = "No key was written."
     if current_phase(observed) == "Restoring":
-        log = _refer_to_log(observed, preview_pod_name(observed.restore), "the planned ones")
+        log = _refer_to_log(observed, preview_pod_name(observed.restore), "the planned keys")
         outcome = sentences("Some keys may have been written.", log, "To continue, create another EtcdKeyRestore.")
         if observed.restore.spec.mode == "Replace":
-            outcome += " Keep the clients of the prefix stopped until then, because it can have old and new keys."
+            outcome += " Keep the clients of the prefix stopped until then."
             outcome += f" {_describe_previous_keys(observed)}"
     return KeyRestorePlan(phase="Failed", problem=Problem(reason=reason, message=sentences(cause, outcome)))
 
 
 def _refer_to_log(observed: Observation, pod: str, keys: str) -> str | None:
-    """Name the log of a pod, unless `cleanup_steps` deletes that pod because of the store's claim."""
+    """Name the log of a pod, unless `cleanup_steps` deletes that pod because of the store's PVC."""
     source = observed.restore.status.source
     return None if source and source.location.store.volume else f"The log of pod {pod} lists {keys}."
 
@@ -127,17 +127,17 @@ def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
 
 
 def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan:
-    log = _refer_to_log(observed, writer_pod_name(observed.restore), "them")
-    message = sentences(f"Restored {result.keys} keys.", log)
+    log = _refer_to_log(observed, writer_pod_name(observed.restore), "each key")
+    message = sentences(f"Restored {counted(result.keys, 'key')}.", log)
     if observed.restore.spec.mode == "Replace":
         message = (
-            f"The keys under {observed.restore.spec.keys.prefix} are equal to those in the backup, except keys with a "
-            f"lease. You can start their clients. {_describe_previous_keys(observed)}"
+            f"Restored the keys under {observed.restore.spec.keys.prefix}, except those with a lease. "
+            f"You can start their clients. {_describe_previous_keys(observed)}"
         )
     if result.skipped:
-        message += " status.result.skipped lists the objects that conflict with ones created after the preview."
+        message += " Some objects were skipped because of new conflicts since the preview (status.result.skipped)."
     if result.deleted:
-        message += " status.result.deleted lists those that were deleted again at once. Check that their owners exist."
+        message += " Some objects were deleted again at once (status.result.deleted). Check that their owners exist."
     return replace(_progress("Completed", sentences(message, _warn_about_controllers(observed))), result=result)
 
 
@@ -218,7 +218,7 @@ def _select_source(observed: Observation) -> KeyRestorePlan | None:
 def _preview(observed: Observation) -> KeyRestorePlan | None:
     if observed.restore.status.preview:
         return None
-    return _run_pod(observed, "Previewing", "Comparing the backup with the current keys.")
+    return _run_pod(observed, "Previewing", f"{PREVIEW_ACTIVITY}.")
 
 
 def _wait_for_confirmation(observed: Observation) -> KeyRestorePlan | None:
@@ -233,13 +233,13 @@ def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> 
     creations = sum(counts.create for counts in preview.resources)
     losses = sum(counts.overwrite + counts.delete for counts in preview.resources)
     confirm = observed.restore.spec.confirm
+    changes = f"create {counted(creations, 'key')}" + (f", and overwrite or delete {losses}" if losses else "")
     message = sentences(
-        f"The restore would create {creations} keys" + (f", and overwrite or delete {losses}." if losses else "."),
-        "status.preview lists conflicts." if preview.conflicts else None,
+        f"The restore will {changes}.",
+        f"Review status.preview, or the full list in the log of pod {preview_pod_name(observed.restore)}.",
         *preview.warnings,
         _warn_about_controllers(observed),
-        f"The log of pod {preview_pod_name(observed.restore)} lists all keys.",
-        "The value of spec.confirm is not that of this preview." if confirm not in (None, preview.id) else None,
+        "spec.confirm does not match this preview." if confirm not in (None, preview.id) else None,
         f"To write the keys, set spec.confirm to {preview.id} before {timestamp(expiry_of(observed.restore))}.",
     )
     return replace(_progress("AwaitingConfirmation", message), preview=preview)
@@ -291,7 +291,7 @@ def _restart_controllers(observed: Observation) -> KeyRestorePlan | None:
 
 def _write_keys(observed: Observation) -> KeyRestorePlan:
     """The finalizer stops the pod of a deleted restore. The garbage collector can be slow, or told to orphan it."""
-    plan = _run_pod(observed, "Restoring", "Writing the keys.")
+    plan = _run_pod(observed, "Restoring", "Starting the pod that writes the keys.")
     if not plan.steps:
         return plan
     return replace(plan, steps=(*update_metadata(observed.restore, finalizers={RESTORE_FINALIZER: True}), *plan.steps))
@@ -309,9 +309,10 @@ def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> Key
     if run is None or current_phase(observed) != phase:
         return _progress(phase, message)
     cause = run.describe_problem(observed.at)
-    message = sentences(
-        message, f"Pod {run.task.name} tries again. {cause}" if cause else run.describe_progress(observed.at)
-    )
+    if cause:
+        message = sentences(f"Pod {run.task.name} has not succeeded yet, and will try again.", cause)
+    else:
+        message = run.describe_progress(observed.at) or message
     problem = Problem(reason=phase, message=message, transient=not cause, requeue_after=run.poll_seconds)
     return KeyRestorePlan(phase=phase, problem=problem, steps=run.steps())
 

@@ -1,6 +1,6 @@
 """Builds the pod that previews or writes the keys of an EtcdKeyRestore."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
@@ -31,12 +31,13 @@ from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store
 from etcd_operator.core.undelete.request import preview_pod_name, selection_of, writer_pod_name
 
 SUBCOMMAND = "restore-keys"
+PREVIEW_ACTIVITY = "Comparing the backup with the current keys"
 _DOWNLOAD_STAGE = Stage(STORE_CONTAINER, "Downloading the backup", "Downloading")
-_PREVIEW_STAGES = (
+_READ_STAGES = (
     Stage(STORE_CONTAINER, "Reading the backup", "Reading"),
     Stage(STORE_CONTAINER, "Reading the current keys", "Comparing"),
 )
-_WRITE_STAGE = Stage(STORE_CONTAINER, "Sending the transactions", "Writing")
+_WRITE_STAGE = Stage(STORE_CONTAINER, "Writing the keys", "Writing")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -104,7 +105,6 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         limits=_transaction_limits(cluster.spec.options.extra),
         confirmed=confirmed,
     )
-    download = replay_stages(STORE_CONTAINER) if source.location.revision else (_DOWNLOAD_STAGE,)
     pod = KeyRestorePod(
         name=writer_pod_name(restore) if confirmed else preview_pod_name(restore),
         store=source.location.store,
@@ -112,13 +112,21 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         settings=helper_settings(cluster.spec),
         network=cluster.spec.network,
         deadline_seconds=int(lifetime_of(spec.expires_after, source).total_seconds()),
-        stages=(*download, *_PREVIEW_STAGES, *([_WRITE_STAGE] if confirmed else [])),
+        stages=_stages(source, is_preview=confirmed is None),
         revision=source.location.revision,
         cluster=cluster.metadata.name,
         restore=task,
         identity=spec.decryption.identity_ref.name if spec.decryption else None,
     )
     return StoreRun(owner=restore, task=pod)
+
+
+def _stages(source: RestoreSource, *, is_preview: bool) -> tuple[Stage, ...]:
+    """The user sees a preview as one activity."""
+    download = replay_stages(STORE_CONTAINER) if source.location.revision else (_DOWNLOAD_STAGE,)
+    if is_preview:
+        return tuple(replace(stage, activity=PREVIEW_ACTIVITY) for stage in (*download, *_READ_STAGES))
+    return (*download, *_READ_STAGES, _WRITE_STAGE)
 
 
 def _transaction_limits(extra: dict[str, Any]) -> TransactionLimits:

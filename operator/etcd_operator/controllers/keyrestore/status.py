@@ -45,7 +45,7 @@ def _conditions(observed: Observation, plan: KeyRestorePlan) -> tuple[Condition,
     assert plan.problem is not None
     restore, reason, message = observed.restore, plan.problem.reason, plan.problem.message
     ready = ConditionState("Ready", "True" if plan.phase == "Completed" else "False", reason, message)
-    degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "The restore has no problem.")
+    degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "")
     if not plan.problem.transient:
         degraded = ConditionState("Degraded", "True", reason, message)
     return conditions(

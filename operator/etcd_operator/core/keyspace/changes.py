@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
 from etcd_operator.core.etcd.model import KeyValue
-from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, name_of, printable
+from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, Location, kubectl_type, name_of, printable
 from etcd_operator.core.keyspace.objects import StoredObject, read_encryption_key, read_object, without_owners
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.problem import list_names
@@ -19,6 +19,7 @@ from etcd_operator.core.problem import list_names
 Action = Literal["create", "overwrite", "delete"]
 #: The resource of keys that no API server uses.
 OTHER_KEYS = "(other)"
+IN_NAMESPACE = " in namespace "
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -106,12 +107,17 @@ class Comparison:
     _further_facts: dict[bytes, KeyFacts] = field(default_factory=dict)
 
     def describe(self, key: bytes) -> str:
-        """Name a key as kubectl would, such as "pods shop/web"."""
+        """Name a key as kubectl would, such as "job.batch/charge in namespace shop"."""
         location = self.layout.locate(key)
         if location is None:
             return printable(key)
-        path = "/".join(filter(None, (location.namespace, name_of(key))))
-        return printable(f"{location.resource} {path}".encode())
+        name = f"{kubectl_type(location.resource, self._custom_kind(location))}/{name_of(key)}"
+        return printable((name + IN_NAMESPACE + location.namespace if location.namespace else name).encode())
+
+    def _custom_kind(self, location: Location) -> str:
+        """Return the kind in the backup's CRD for this location, or "" if there is no readable one."""
+        crd = self.facts_in_backup(Location(location.prefix, CRDS).key(location.resource))
+        return crd.stored.definition.kind if crd and crd.stored and crd.stored.definition else ""
 
     def resource_of(self, key: bytes) -> str:
         location = self.layout.locate(key)

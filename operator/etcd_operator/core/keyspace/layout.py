@@ -27,6 +27,19 @@ _RESOURCE_BY_PATH: Final = {
     "services/specs": SERVICES,
 }
 _PATH_BY_RESOURCE: Final = {resource: path for path, resource in _RESOURCE_BY_PATH.items()}
+#: The API groups of common built-in resources, which their keys lack. kubectl also accepts a type without its group.
+_RESOURCES_BY_GROUP: Final = {
+    "apps": ("controllerrevisions", "daemonsets", "deployments", "replicasets", "statefulsets"),
+    "autoscaling": ("horizontalpodautoscalers",),
+    "batch": ("cronjobs", "jobs"),
+    "coordination.k8s.io": ("leases",),
+    "discovery.k8s.io": ("endpointslices",),
+    "networking.k8s.io": ("ingressclasses", "ingresses", "networkpolicies"),
+    "policy": ("poddisruptionbudgets",),
+    "rbac.authorization.k8s.io": ("clusterrolebindings", "clusterroles", "rolebindings", "roles"),
+    "storage.k8s.io": ("storageclasses", "volumeattachments"),
+}
+_GROUP_BY_RESOURCE: Final = {name: group for group, names in _RESOURCES_BY_GROUP.items() for name in names}
 _MAX_PRINTED_CHARS: Final = 200
 
 #: The first key, and the first one that is not included.
@@ -123,6 +136,24 @@ def directory_of(key: bytes) -> bytes:
 def name_of(key: bytes) -> str:
     """Return the name of the object in a key."""
     return printable(key.rpartition(b"/")[2], limit=None)
+
+
+def kubectl_type(resource: str, kind: str = "") -> str:
+    """Return a type as kubectl prints it, such as "job.batch". A custom resource without a `kind` keeps its plural."""
+    plural, _, group = resource.partition(".")
+    if group and resource != CRDS:
+        return f"{kind.lower() or plural}.{group}"
+    group = group or _GROUP_BY_RESOURCE.get(plural, "")
+    return f"{_singular(plural)}.{group}" if group else _singular(plural)
+
+
+def _singular(plural: str) -> str:
+    """Return the kind of a built-in resource in lowercase."""
+    if plural.endswith("ies"):
+        return plural.removesuffix("ies") + "y"
+    if plural.endswith("sses"):
+        return plural.removesuffix("es")
+    return plural if plural == "endpoints" else plural.removesuffix("s")
 
 
 def printable(key: bytes, limit: int | None = _MAX_PRINTED_CHARS) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from etcd_operator.core.helper.protocol import encoded_bytes
-from etcd_operator.core.keyspace.changes import OTHER_KEYS, Changes, Comparison
+from etcd_operator.core.keyspace.changes import IN_NAMESPACE, OTHER_KEYS, Changes, Comparison
 from etcd_operator.core.keyspace.layout import printable
 from etcd_operator.core.problem import list_names
 
@@ -47,12 +47,20 @@ def parse_preview_log(log: str) -> tuple[list[str], list[str]]:
 
 
 def _group_by_obstacle(skipped: Iterable[tuple[str, str]], *, limit: int) -> list[str]:
-    """Return one sentence for each obstacle. Rare ones are first, so that many pods do not hide one claim."""
+    """Return one sentence for each obstacle. Rare ones are first, so that many pods do not hide one PVC."""
     names: defaultdict[str, list[str]] = defaultdict(list)
     for name, obstacle in skipped:
         names[obstacle].append(name)
     ordered = sorted(names.items(), key=lambda item: len(item[1]))
-    return [f"{SKIPPED}{list_names(group, limit=limit)}: {obstacle}" for obstacle, group in ordered]
+    return [f"{SKIPPED}{_list_objects(group, limit)}: {obstacle}" for obstacle, group in ordered]
+
+
+def _list_objects(names: Sequence[str], limit: int) -> str:
+    """Name a namespace only once if all objects are in it."""
+    suffix = IN_NAMESPACE + names[0].partition(IN_NAMESPACE)[2]
+    if all(name.endswith(suffix) for name in names):
+        return list_names([name.removesuffix(suffix) for name in names], limit=limit) + suffix
+    return list_names(names, limit=limit)
 
 
 def _limit_counts(counts: Mapping[str, Counter[str]]) -> list[dict[str, Any]]:

@@ -73,7 +73,7 @@ class DeletionSearch:
             elif stored is None and value and known.time - time < MAX_DELETION_SPREAD and self._may_finalize(key):
                 raise RefusedError(
                     f"The deletion ended at {timestamp(known.time)}, but encryption at rest hides when it began. "
-                    "Choose a time before that."
+                    "Choose a time before it began."
                 )
             else:
                 self._deletions[key] = replace(known, is_complete=True)
@@ -108,7 +108,7 @@ class DeletionSearch:
         Args:
             time: None if it is unknown, because the recorder caught up on the writes later.
             base_revision: That of the oldest backup that the search has passed, if any. It shows an object that has
-                been terminating for longer, so the search need not read the whole recording to rule that out. A
+                been terminating for longer, so the search need not read all segments to rule that out. A
                 Namespace or a CRD always has such a write.
         """
 

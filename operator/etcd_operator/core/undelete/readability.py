@@ -30,8 +30,8 @@ def check_encoding(state: Undelete, candidate: Candidate) -> str | None:
     elif any(not other.encryption_key for other in in_use):
         form = "in a stable version"
     return (
-        f"no current {resource} are stored {form}, so the API server may be unable to read it. To show that it can, "
-        "let it store one that way, and try again."
+        f"no current {resource} are stored {form}, so the API server may be unable to read it. If it can, create "
+        "any such object as proof, and try again."
     )
 
 
@@ -41,7 +41,7 @@ def _may_encrypt_everything(state: Undelete) -> bool:
 
 
 def check_custom_version(state: Undelete, candidate: Candidate) -> str | None:
-    """Compare a custom resource with its live CRD. One that returns with it is from the same moment."""
+    """Compare a custom resource with its live CRD. A CRD that is restored with it is from the same moment."""
     key = Location(state.scope.prefix, CRDS).key(candidate.resource)
     live_facts, old_facts = state.comparison.live.get(key), state.comparison.facts_in_backup(key)
     if live_facts is None or (old_facts and old_facts.digest == live_facts.digest):
@@ -63,4 +63,4 @@ def check_conversion(state: Undelete, candidate: Candidate, returning: Container
     key = Location(state.scope.prefix, SERVICES).key(definition.conversion_service)
     if key in returning or key in state.comparison.live:
         return None
-    return f"its conversion webhook, {state.comparison.describe(key)}, does not exist. Bring that back first."
+    return f"its conversion webhook, {state.comparison.describe(key)}, does not exist. Undelete that first."

@@ -27,7 +27,7 @@ class Decision(NamedTuple):
     """The treatment of one resource.
 
     Attributes:
-        effect: Why an object is left out. It follows a colon in the preview.
+        effect: Why an object is skipped. It follows a colon in the preview.
         grants_access: The preview lists it first, because someone may have deleted it to revoke that access.
         needs_content: The checks read the object, so it must be named if it is encrypted at rest.
     """
@@ -45,7 +45,7 @@ _ADMISSION: Final = Decision(Returns.IF_NAMED, "it can reject or change requests
 _CLASS: Final = Decision(Returns.IF_NAMED, "it can change how new objects in the whole cluster are treated.")
 _LIMIT: Final = Decision(Returns.IF_EXACT_OR_ALONE, "it can keep current workloads from starting pods.")
 _POD_GROUP: Final = Decision(Returns.IF_EXACT_OR_ALONE, "it can change how current pods are scheduled or preempted.")
-_REPORT: Final = Decision(Returns.NEVER, "it is out of date, and its writer creates it again if it is needed.")
+_REPORT: Final = Decision(Returns.NEVER, "such objects are out of date, and are recreated as needed.")
 _REQUEST: Final = Decision(Returns.NEVER, "the request would be carried out again.")
 _UNKNOWN: Final = Decision(Returns.IF_NAMED, "this release does not know what Kubernetes does with it.")
 
@@ -62,7 +62,7 @@ DECISIONS: Final = {
     "daemonsets": _PASSIVE,
     "deployments": _PASSIVE,
     "horizontalpodautoscalers": Decision(Returns.IF_EXACT_OR_ALONE, "it can scale a running workload down."),
-    "jobs": Decision(Returns.IF_IDLE, "it is not known to have finished, and would run again."),
+    "jobs": Decision(Returns.IF_IDLE, "it may not have finished, and would run again."),
     "limitranges": _LIMIT,
     "poddisruptionbudgets": Decision(Returns.IF_EXACT_OR_ALONE, "it can keep running pods from being evicted."),
     "pods": Decision(Returns.IF_IDLE, "it would run again on its old node."),
@@ -108,7 +108,7 @@ DECISIONS: Final = {
     "nodes": Decision(Returns.NEVER, "another node may have its pod addresses. Restart its kubelet to register it."),
     "podgroups": _POD_GROUP,
     "priorityclasses": _CLASS,
-    "resourceclaims": Decision(Returns.NEVER, "another claim may have its devices. Create it from its manifest."),
+    "resourceclaims": Decision(Returns.NEVER, "its devices may be in use. Create it from its manifest."),
     "resourceclaimtemplates": _PASSIVE,
     "resourcepoolstatusrequests": _REQUEST,
     "resourceslices": _REPORT,

@@ -1,13 +1,13 @@
-"""Decides which objects of the scope return.
+"""Decides which of the selected objects are restored.
 
-A check returns the obstacle that keeps an object from returning, or None. The obstacle follows the object's name and a
-colon in the preview.
+A check returns the obstacle that keeps an object from being restored, or None. The obstacle follows the object's name
+and a colon in the preview.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from etcd_operator.core.keyspace.changes import Change, Changes
-from etcd_operator.core.keyspace.layout import SERVICES, SYSTEM_NAMESPACE_KEY, name_of, printable
+from etcd_operator.core.keyspace.layout import CLAIMS, SERVICES, SYSTEM_NAMESPACE_KEY, VOLUMES, name_of, printable
 from etcd_operator.core.keyspace.objects import StoredObject
 from etcd_operator.core.keyspace.selection import RefusedError
 from etcd_operator.core.kube.timestamps import timestamp
@@ -17,7 +17,7 @@ from etcd_operator.core.undelete.resources import Returns, decision_for
 from etcd_operator.core.undelete.scope import ADOPTED_RESOURCES
 from etcd_operator.core.undelete.state import Candidate, Undelete
 
-_RECREATED = "a controller creates it again if it is needed."
+_RECREATED = "controllers recreate such objects as needed."
 
 
 def plan_undelete(state: Undelete) -> Changes:
@@ -65,15 +65,15 @@ def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
         if live and live.is_terminating:
             yield key, f"it is still being deleted. {_advise_waiting(state)}"
         elif live and live.has_other_uid(facts):
-            yield key, f"it was created again, with another UID. {volumes.describe_former_volume(state, key)}".rstrip()
+            yield key, f"it was recreated with another UID. {volumes.describe_former_volume(state, key)}".rstrip()
         elif live:
             may_be_another = live.create_revision != facts.create_revision and not live.is_copy_of(facts)
             if may_be_another or key in state.scope.named:
-                yield key, "it exists."
+                yield key, "it already exists."
 
 
 def _advise_waiting(state: Undelete) -> str:
-    """A claim that a pod still mounts has its data, but the end of its deletion can erase the disk."""
+    """A PVC that a pod still mounts has its data, but the end of its deletion can erase the disk."""
     if not state.unretained_volumes:
         return "Try again when it is gone."
     names = list_names(state.unretained_volumes, limit=3)
@@ -81,13 +81,16 @@ def _advise_waiting(state: Undelete) -> str:
 
 
 def _find_warnings(state: Undelete, returning: Mapping[bytes, Candidate], skipped: Iterable[bytes]) -> Iterator[str]:
-    has_workloads = any(candidate.resource in ADOPTED_RESOURCES for candidate in returning.values())
-    if has_workloads and "networkpolicies" in map(state.comparison.resource_of, skipped):
-        yield "Workloads return, but a NetworkPolicy that may protect them is left out."
+    restored_resources = {candidate.resource for candidate in returning.values()}
+    skipped_resources = set(map(state.comparison.resource_of, skipped))
+    if "networkpolicies" in skipped_resources and not restored_resources.isdisjoint(ADOPTED_RESOURCES):
+        yield "Workloads will start without a skipped NetworkPolicy that may protect them."
     if not state.is_exact and not state.scope.named >= returning.keys():
-        yield "Objects that were deleted on purpose since the backup return too. Check the list for revoked access."
+        yield "The list may include objects that were deleted on purpose. Check it for revoked credentials."
     if any(candidate.is_custom for candidate in returning.values()):
-        yield "What the controllers of custom resources do with old objects is unknown. They may repeat or undo work."
+        yield "Controllers may repeat or undo work when they see the restored custom resources."
+    if VOLUMES in restored_resources or CLAIMS in skipped_resources:
+        yield "The files on a deleted PersistentVolume are not restored."
 
 
 # --- The whole request
@@ -100,7 +103,7 @@ def _check_same_kubernetes_cluster(state: Undelete) -> None:
     if live and old and live.uid != old.uid:
         raise RefusedError(
             f"The keys under {printable(state.scope.prefix)} in the backup are from another Kubernetes cluster: the "
-            "namespace kube-system has another UID. Choose a later backup, or use the mode Replace for the prefix."
+            "namespace kube-system has another UID. Choose a later backup, or replace all keys with restore --prefix."
         )
 
 
@@ -110,7 +113,7 @@ def _check_deletion_is_whole(state: Undelete) -> None:
         name, live, old = state.comparison.describe(key), state.live(key), state.backed_up(key)
         if live and live.deleted_at:
             raise RefusedError(
-                f"The object {name} is still being deleted, which would delete the restored objects too. "
+                f"{name} is still being deleted, so Kubernetes would delete the restored objects too. "
                 + _advise_waiting(state)
             )
         if old and old.deleted_at:
@@ -129,10 +132,10 @@ def _describe_living_container(state: Undelete, missing: list[bytes]) -> str:
     for key in sorted(state.scope.containers):
         if key in comparison.live and comparison.live[key].create_revision == comparison.selected[key].create_revision:
             names = list_names(list(map(comparison.describe, missing)), limit=3)
-            advice = f"These objects are missing: {names}. Name those that you want, or select a resource."
+            advice = f"These objects are missing: {names}. Name the ones to restore, or select their type."
             if not missing:
-                advice = "Name the objects that you miss, or choose an earlier backup or time to list them."
-            return f"The object {comparison.describe(key)} has not been deleted since the backup. {advice}"
+                advice = "Name the deleted objects, or choose an earlier backup or time to list them."
+            return f"{comparison.describe(key)} has not been deleted since the backup. {advice}"
     return ""
 
 
@@ -191,7 +194,7 @@ def _check_not_revoked(state: Undelete, candidate: Candidate) -> str | None:
     comparison = state.comparison
     for key in filter(state.is_alive, state.scope.containers & set(candidate.location.containers)):
         if comparison.live[key].create_revision != comparison.selected[key].create_revision:
-            return "its namespace was undeleted before, so it may have been revoked since. Name it or its resource."
+            return "its namespace was undeleted before, so it may have been revoked since. Name it or its type."
     return None
 
 
@@ -265,8 +268,8 @@ def _check_containers(state: Undelete, candidate: Candidate, returning: Containe
         if live and live.is_terminating:
             return f"{comparison.describe(key)} is still being deleted. {_advise_waiting(state)}"
         if live is None and key in comparison.backup and key not in returning:  # An aggregated API has no CRD.
-            advice = "return." if key in comparison.selected else "exist. Name it too."
-            return f"{comparison.describe(key)} does not {advice}"
+            cause = "is skipped too." if key in comparison.selected else "does not exist. Name it too."
+            return f"{comparison.describe(key)} {cause}"
     return None
 
 
@@ -279,13 +282,13 @@ def _check_owners(state: Undelete, candidate: Candidate, returning: Container[by
     alive = {uid for uid, key in owners.items() if state.is_alive(key)}
     is_dependent = candidate.key not in state.scope.requested and stored.volume is None
     if stored.controller_uid in alive or (alive and is_dependent):
-        return candidate.unless_named("its owner exists, and creates it again if it is needed.")
+        return candidate.unless_named("its owner exists, and recreates it if needed.")
     if alive or any(key in returning for key in owners.values()):
         return None
-    # A claim that the garbage collector deletes can take its disk along.
+    # A PVC that the garbage collector deletes can take its disk along.
     if len(owners) < len(stored.owner_uids) and not stored.volume_name:
         return candidate.unless_named("its owner is unknown or encrypted, so Kubernetes may delete it again.")
-    return "its owner does not return, so Kubernetes would delete it again."
+    return "its owner is not restored, so Kubernetes would delete it again."
 
 
 _DEPENDENCY_CHECKS = (

@@ -1,4 +1,4 @@
-"""Finds the objects of a backup that a selection means, and those that their deletion takes along."""
+"""Finds the objects of a backup that a selection means, and the dependents that were deleted with them."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
@@ -47,7 +47,7 @@ class Scope:
         named: The objects that the user named.
         containers: The Namespaces and CRDs among them, if they stand for all of their contents.
         requested: The named objects, and all others that match the selection.
-        keys: These, their dependents, and the PersistentVolumes of their claims. Sorted.
+        keys: These, their dependents, and the PersistentVolumes of their PVCs. Sorted.
         key_by_uid: The readable objects that can own one of them.
     """
 
@@ -121,7 +121,7 @@ def _find_object(reference: str, selection: Selection, locations: Mapping[bytes,
     if namesakes and not keys:
         namespaces = list_names(sorted({locations[key].namespace for key in namesakes}))
         raise RefusedError(
-            f"The backup has {reference} in the namespace {namespaces}. Select it with --kube-namespace, or in "
+            f"The backup has {reference} in namespace {namespaces}. Select it with --kube-namespace, or in "
             "spec.keys.namespaces."
         )
     _check_one_resource(reference, {locations[key] for key in keys})
@@ -136,11 +136,11 @@ def _narrow(places: set[Location], selection: Selection) -> set[Location]:
     matching: set[Location] = set()
     for resource in selection.resources:
         of_resource = {place for place in places if is_resource(place.resource, resource)}
-        where = f" in the namespace {list_names(selection.namespaces)}" if selection.namespaces else ""
+        where = f" in namespace {list_names(selection.namespaces)}" if selection.namespaces else ""
         _check_one_resource(resource + where, of_resource)
         matching |= of_resource
     if unmatched := set(selection.namespaces) - {place.namespace for place in matching}:
-        raise _no_match(f"{list_names(selection.resources)} in the namespace {list_names(sorted(unmatched))}")
+        raise _no_match(f"{list_names(selection.resources)} in namespace {list_names(sorted(unmatched))}")
     return matching
 
 
@@ -155,8 +155,7 @@ def _check_one_resource(description: str, places: Set[Location]) -> None:
 def _no_match(description: str) -> RefusedError:
     return RefusedError(
         f"The backup has no keys for {description}. Check the spelling, or choose a backup or a time from before the "
-        "deletion. A deletion is found automatically only if the recorder runs, and no restore or recovery has "
-        "followed. Name the type of a custom resource as PLURAL.GROUP."
+        "deletion. The type of a custom resource needs its group, as in widget.example.com."
     )
 
 
@@ -174,7 +173,7 @@ def _possible_relatives(requested: Set[bytes], locations: Mapping[bytes, Locatio
 def _read_relations(
     backup: Mapping[bytes, KeyValue], locations: Mapping[bytes, Location]
 ) -> tuple[dict[str, bytes], dict[bytes, list[bytes]]]:
-    """Return the key of each UID, and for each key those that its deletion can take along."""
+    """Return the key of each UID, and for each key the keys that can be deleted with it."""
     key_by_uid: dict[str, bytes] = {}
     followers: defaultdict[str, list[bytes]] = defaultdict(list)
     for key, location in locations.items():

@@ -49,7 +49,7 @@ class Candidate(NamedTuple):
 
     def unless_named(self, effect: str) -> str | None:
         """Return the obstacle for an effect that the user can accept."""
-        return None if self.is_named else f"{effect} To restore it anyway, name it as {self.resource}/NAME."
+        return None if self.is_named else f"{effect} To restore it anyway, also name it as {self.resource}/NAME."
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,7 +98,7 @@ class Undelete:
 
     @cached_property
     def unretained_volumes(self) -> list[str]:
-        """The names of the selected live volumes whose disks Kubernetes erases when their claims are gone."""
+        """The names of the selected live volumes whose disks Kubernetes erases when their PVCs are gone."""
         selected = ((key, live) for key, live in self.live_objects(VOLUMES).items() if key in self.comparison.selected)
         return [
             self.comparison.describe(key)

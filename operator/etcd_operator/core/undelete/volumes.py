@@ -1,7 +1,7 @@
 """Keeps an undelete from erasing a disk, or from giving it a second user.
 
-Kubernetes reclaims a PersistentVolume as soon as no claim has the UID in its `claimRef`. A claim whose volume is gone
-or taken stays `Lost`, and keeps a StatefulSet from creating a new one. Each therefore returns only with the other.
+Kubernetes reclaims a PersistentVolume as soon as no PVC has the UID in its `claimRef`. A PVC whose volume is gone
+or taken stays `Lost`, and keeps a StatefulSet from creating a new one. They are therefore restored only together.
 """
 
 import re
@@ -13,7 +13,7 @@ from etcd_operator.core.keyspace.layout import CLAIMS, VOLUMES, Location, name_o
 from etcd_operator.core.keyspace.objects import StoredObject, Volume
 from etcd_operator.core.undelete.state import Candidate, Undelete
 
-_NEW_CLAIM_ADVICE = "Create the claim from its manifest, unless a StatefulSet does that."
+_NEW_CLAIM_ADVICE = "Create the PVC from its manifest, unless a StatefulSet does that."
 
 
 def check_disk(state: Undelete, candidate: Candidate) -> str | None:
@@ -21,7 +21,7 @@ def check_disk(state: Undelete, candidate: Candidate) -> str | None:
         return None
     volume = candidate.stored.volume if candidate.stored else None
     if volume is None:
-        return "it is encrypted, so its disk and its claim are unknown. Create it from its manifest."
+        return "it is encrypted, so its disk and its PVC are unknown. Create it from its manifest."
     if other := next(_volumes_with_disk(state.live_objects(VOLUMES), volume), None):
         return f"{state.comparison.describe(other)} may have the same disk."
     if not volume.is_retained:
@@ -37,7 +37,7 @@ def check_claim_of_volume(state: Undelete, candidate: Candidate, returning: Cont
     claim = state.backed_up(key)
     if claim and claim.uid == volume.claim_uid and (key in returning or state.is_alive(key)):
         return None
-    return "a volume returns only with its claim, because Kubernetes could erase the disk or hand it to another."
+    return "its PVC is not restored, so Kubernetes could erase the disk or give it to another PVC."
 
 
 def check_volume_of_claim(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
@@ -49,11 +49,11 @@ def check_volume_of_claim(state: Undelete, candidate: Candidate, returning: Cont
         return None
     live = state.live(key)
     if key in state.comparison.live and live is None:
-        return candidate.unless_named("its volume is encrypted, and may belong to another claim.")
+        return candidate.unless_named("its volume is encrypted, and may belong to another PVC.")
     if live is None or live.volume is None or not state.is_alive(key):
-        return f"its volume does not return. {_NEW_CLAIM_ADVICE}"
+        return f"its volume is not restored. {_NEW_CLAIM_ADVICE}"
     if live.volume.claim and live.volume.claim_uid != claim.uid:
-        return f"its volume is reserved for another claim. {_NEW_CLAIM_ADVICE}"
+        return f"its volume is bound to another PVC. {_NEW_CLAIM_ADVICE}"
     if other := next(_volumes_with_disk(state.newcomers[VOLUMES], live.volume), None):
         return candidate.unless_named(f"the new {state.comparison.describe(other)} may have the same disk.")
     if live.volume.claim and not live.volume.is_retained:
@@ -62,7 +62,7 @@ def check_volume_of_claim(state: Undelete, candidate: Candidate, returning: Cont
 
 
 def check_claims_of_stateful_set(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
-    """An empty claim would take the name of one whose disk may still have the data."""
+    """An empty PVC would take the name of one whose disk may still have the data."""
     if candidate.resource != "statefulsets":
         return None
     directory = candidate.location._replace(resource=CLAIMS).directory
@@ -76,9 +76,9 @@ def check_claims_of_stateful_set(state: Undelete, candidate: Candidate, returnin
 
 
 def detach_from_stateful_set(state: Undelete, change: Change) -> Change:
-    """Let a claim precede the StatefulSet that owns it, which would otherwise create an empty one.
+    """Let a PVC precede the StatefulSet that owns it, which would otherwise create an empty one.
 
-    With the reference, the garbage collector would delete the claim. The StatefulSet's controller adds it again.
+    With the reference, the garbage collector would delete the PVC. The StatefulSet's controller adds it again.
     """
     resource_of, claim = state.comparison.resource_of, change.stored
     if claim is None or resource_of(change.key) != CLAIMS:
@@ -89,13 +89,13 @@ def detach_from_stateful_set(state: Undelete, change: Change) -> Change:
 
 
 def describe_former_volume(state: Undelete, key: bytes) -> str:
-    """If the key is that of a claim that was created again, name its former volume. Otherwise, return ""."""
+    """If the key is that of a recreated PVC, name its former volume. Otherwise, return ""."""
     old, live = state.backed_up(key), state.live(key)
     if old is None or live is None or old.volume_name in ("", live.volume_name):
         return ""
     volume = Location(state.scope.prefix, VOLUMES).key(old.volume_name)
     return (
-        f"The earlier claim used {state.comparison.describe(volume)}, which still exists."
+        f"The deleted PVC used {state.comparison.describe(volume)}, which still exists."
         if state.is_alive(volume)
         else ""
     )
