@@ -216,7 +216,7 @@ def test_accept_succeeds_only_if_the_store_has_the_acceptance(
     with running(plugin, "accept", "a", "--yes") as output:
         name = next(line for line in output if line.startswith("etcdbackup/")).split()[0]
         set_status(kubectl, name, {"observedGeneration": 1, "phase": "Completed", "accepted": is_stored or None})
-        assert ("has no acceptance" not in output.read()) == is_stored
+        assert ("did not accept the data" not in output.read()) == is_stored
 
 
 def test_accept_uses_the_settings_of_the_schedule_and_names_the_loss(plugin: Plugin, kubectl: Kubectl) -> None:
@@ -232,7 +232,7 @@ def test_accept_uses_the_settings_of_the_schedule_and_names_the_loss(plugin: Plu
     assert (spec["acceptClusterID"], spec["encryption"]) == ("e9", {"recipients": [RECIPIENT]})
     assert spec["store"]["s3"]["bucket"] == "etcd"
     assert spec["helpers"]["podTemplate"]["spec"] == helpers["podTemplate"]["spec"]
-    assert "This gives up monday (cluster ID e1, keys: 900)." in result.stderr
+    assert "This gives up monday (timeline ID e1, keys: 900)." in result.stderr
 
 
 def test_accept_needs_a_confirmation_and_a_quorum(plugin: Plugin, kubectl: Kubectl) -> None:

@@ -118,7 +118,7 @@ def test_claim_without_a_safety_snapshot_is_deleted_afterward(plugin: Plugin, ku
         assert any("etcdrestore/r created" in line for line in output)
         assert "PersistentVolumeClaim" in remaining(kubectl)
         set_status(kubectl, "etcdrestore/r", {"observedGeneration": 1, "phase": "Completed"})
-        assert "Deleting PersistentVolumeClaim" in output.read()
+        assert "Deleting PVC" in output.read()
     assert remaining(kubectl) == {"EtcdRestore": "r"}
 
 
@@ -130,7 +130,7 @@ def test_failed_upload_starts_no_restore_and_leaves_nothing(
         ("TRANSFER", "head -c 5000", "ended after 5000 of"),
         ("TRANSFER", "tr a b", "damaged in transit"),
         ("RESPONSE", "cat >/dev/null", "ended without a result"),
-        ("TRANSFER", "kill -TERM $PPID", "Creating PersistentVolumeClaim"),
+        ("TRANSFER", "kill -TERM $PPID", "Creating the PVC"),
         ("POD_STATUS", '{"status": {"phase": "Failed", "message": "Evicted"}}', "Evicted"),
     ]:
         with monkeypatch.context() as patch:

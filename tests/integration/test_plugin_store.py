@@ -101,7 +101,7 @@ def test_latest_includes_the_recorded_writes(plugin: Plugin, kubectl: Kubectl) -
     set_status(kubectl, "etcdcluster/a", lost_quorum_status("DataMissing"))
     source, text = restore(plugin, "--latest")
     assert source == SCHEDULE
-    assert "(revision: 1002, keys: 100) and the recorded writes up to revision 1042" in text
+    assert "(revision: 1002, keys: 100), replayed up to revision 1042" in text
 
 
 @pytest.mark.usefixtures("recording")
@@ -131,7 +131,7 @@ def test_user_who_may_not_create_pods_restores_without_a_preview(plugin: Plugin,
     kubectl.ok("create", "role", "r", "--verb=get,list,create", *(f"--resource={kind}.{GROUP}" for kind in kinds))
     kubectl.ok("create", "rolebinding", "r", "--role=r", "--user=tenant")
     source, text = restore(plugin, "--latest", "--as=tenant")
-    assert (source, "There is no preview" in text) == (SCHEDULE, True)
+    assert (source, "recovery point is unknown" in text) == (SCHEDULE, True)
 
 
 @pytest.fixture
@@ -198,7 +198,7 @@ def test_agent_of_another_version_is_named(plugin: Plugin, store: Path, monkeypa
 
 def test_latest_is_previewed_but_not_submitted_as_a_choice(plugin: Plugin, store: Path) -> None:
     source, text = restore(plugin, "--store", store, "--latest")
-    assert "All data is replaced with backup friday" in text
+    assert "All data will be replaced with backup friday" in text
     assert (list(source), source["store"]["s3"]["proxyURL"]) == (["store"], "http://proxy:3128")
 
 

@@ -19,9 +19,9 @@ PREVIEW = {
     "id": "0123456789ab",
     "revision": 9,
     "resources": [{"name": "configmaps", "create": 3, "skip": 1}],
-    "objects": ["configmaps shop/settings", "(2 more)"],
+    "objects": ["configmap/settings in namespace shop", "(2 more)"],
     "warnings": ["Check the list."],
-    "conflicts": ["Skipped services shop/web: its address is taken."],
+    "conflicts": ["Skipped service/web in namespace shop: its address is taken."],
 }
 
 
@@ -59,10 +59,10 @@ def test_typed_name_confirms_the_preview_that_was_shown(plugin: Plugin, kubectl:
     assert code == 0, output
     before_prompt, _ = output.split("Type the name")
     assert "its address is taken" in before_prompt
-    assert "configmaps shop/settings" in before_prompt
+    assert "configmap/settings in namespace shop" in before_prompt
     assert "Check the list." in before_prompt
     assert "Stop kube-controller-manager." in before_prompt
-    assert "3 keys are created" in before_prompt
+    assert "3 keys will be created" in before_prompt
     (restore,) = key_restores(kubectl)
     assert (restore["spec"]["confirm"], restore["spec"]["keys"]) == (PREVIEW["id"], {"objects": ["namespace/shop"]})
 

@@ -30,12 +30,12 @@ def sentences(*parts: str | None) -> str:
     return " ".join(dict.fromkeys(text if text.endswith((".", "?", "!")) else f"{text}." for text in texts))
 
 
+def count_of(count: int, noun: str) -> str:
+    """Return a count with its noun: "1 key" or "2 keys"."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
 def list_names(names: Sequence[str], *, limit: int = 5) -> str:
     """Join at most `limit` names for a message, and count the rest: "a, b and 3 more"."""
     omitted = len(names) - limit
     return ", ".join(names[:limit]) + (f" and {omitted} more" if omitted > 0 else "")
-
-
-def counted(number: int, noun: str) -> str:
-    """Return a number with a noun that has a regular plural: "1 key", "2 keys"."""
-    return f"{number} {noun}" if number == 1 else f"{number:,} {noun}s"

@@ -23,7 +23,7 @@ from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.percentage import format_percentage
-from etcd_operator.core.problem import counted, list_names
+from etcd_operator.core.problem import count_of, list_names
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
@@ -78,9 +78,9 @@ def list_stored_backups(
     _print_catalog(query.part_of(catalog), query, store_url(place.store), is_verified=verify, output=output)
     backups = query.part_of(catalog).backups
     if count := len(catalog.backups) - len(backups):
-        terminal.note(f"The store also has {counted(count, 'backup')} of other clusters. To list all, pass --store.")
+        terminal.note(f"The store also has {count_of(count, 'backup')} of other clusters. To list all, pass --store.")
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
-        raise CommandError(f"{count} of {counted(len(backups), 'backup')} cannot be restored.")
+        raise CommandError(f"{count} of {count_of(len(backups), 'backup')} cannot be restored.")
     if damaged:
         raise CommandError(f"The recovery windows omit these damaged segments: {list_names(damaged)}.")
 
@@ -97,7 +97,7 @@ def delete_stored_backups(
     review = review_catalog(catalog, query, now)
     deleted = [backup for backup in catalog.backups if backup.name in backups]
     terminal.note(terminal.render(stored_backup_table(deleted, review, now, is_verified=False)))
-    terminal.note(f"{counted(len(deleted), 'backup')} will be deleted permanently, with any segments left unused.")
+    terminal.note(f"{count_of(len(deleted), 'backup')} will be deleted permanently, with any segments left unused.")
     if not yes:
         terminal.confirm(backups[0], subject="first backup")
     task = _store_task(place.store, cluster, "delete", *backups)

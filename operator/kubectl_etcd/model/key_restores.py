@@ -11,7 +11,7 @@ from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.keyspace.report import parse_preview_log
 from etcd_operator.core.kube.conditions import find_condition
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.problem import counted
+from etcd_operator.core.problem import count_of
 from kubectl_etcd.model.formats import moment, table
 from kubectl_etcd.model.progress import OperationError, Progress
 
@@ -92,7 +92,7 @@ def key_restore_consequences(restore: EtcdKeyRestore) -> list[str]:
     """Return what the user agrees to. The status must have a preview."""
     assert restore.status.preview is not None
     counts = restore.status.preview.resources
-    created = counted(sum(item.create for item in counts), "key")
+    created = count_of(sum(item.create for item in counts), "key")
     warnings = filter(None, (*restore.status.preview.warnings, restore.status.warning))
     if restore.spec.mode == "Missing":
         effects = [f"{created} will be created. No existing key will change."]

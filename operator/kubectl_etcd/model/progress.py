@@ -88,8 +88,8 @@ def resume_progress(cluster: EtcdCluster) -> Progress:
 def restart_progress(
     before: EtcdCluster, old_pods: Sequence[Pod], cluster: EtcdCluster, pods: Sequence[Pod]
 ) -> Progress:
-    # Users also request a restart to retry a rolling restart that the operator reverted. A condition that existed
-    # before this request is therefore not a failure of this request.
+    # Users also request a restart to retry a rollout that the operator reverted. A RolloutReverted condition that
+    # existed before this request is therefore not a failure of this request.
     reverted = _progressing_message(cluster, Reason.ROLLOUT_REVERTED)
     previous = find_condition(before.status.conditions, "Progressing")
     if reverted and previous not in cluster.status.conditions:

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.keyspace.usage import Group, KeyUsage, Usage
-from etcd_operator.core.problem import counted
+from etcd_operator.core.problem import count_of
 from kubectl_etcd.model.formats import table
 from kubectl_etcd.model.usage_advice import Remedy, describe_group
 
@@ -19,7 +19,7 @@ _MAX_GROUPS, _MAX_KEYS = 8, 5
 
 def usage_view(title: str, usage: Usage, quota_bytes: int | None) -> Lines:
     """Return the parts of the database and its largest groups and keys. `quota_bytes` is None if it is unknown."""
-    summary = f"{title}: {_size(usage.size_bytes)}, {counted(usage.keys, 'key')}"
+    summary = f"{title}: {_size(usage.size_bytes)}, {count_of(usage.keys, 'key')}"
     if quota_bytes:
         summary += f", {usage.size_bytes / quota_bytes:.0%} of the quota of {_size(quota_bytes)}"
     lines: list[RenderableType] = [Text(summary, "bold")]

@@ -111,9 +111,11 @@ def tenant(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ten
 def uids(cluster: Cluster, resources: str, namespace: str) -> dict[str, str]:
     """Return the UID of each object, by the name that an EtcdKeyRestore has for it."""
     items = json.loads(cluster.kubectl("get", resources, "-n", namespace, "-o", "json"))["items"]
-    return {
-        f"{item['kind'].lower()}s {namespace}/{item['metadata']['name']}": item["metadata"]["uid"] for item in items
-    }
+    found = {}
+    for item in items:
+        type_ = f"{item['kind'].lower()}.{item['apiVersion'].rpartition('/')[0]}".removesuffix(".")
+        found[f"{type_}/{item['metadata']['name']} in namespace {namespace}"] = item["metadata"]["uid"]
+    return found
 
 
 def wait_until_served(tenant: Tenant) -> None:

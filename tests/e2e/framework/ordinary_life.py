@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import time
 from itertools import product
 
@@ -107,7 +108,9 @@ class OrdinaryLife:
             else:
                 # An old backup cannot tell a revocation from the accident, but its preview must show it.
                 assert (self.is_recorded, self._accident, namespace, name) == (False, "namespace", self.shop, "revoked")
-                assert f"{kind.lower()}s {namespace}/{name}" in preview
+                assert re.search(
+                    rf"^  {kind.lower()}[a-z0-9.]*/{name} in namespace {namespace}$", preview, re.MULTILINE
+                )
 
     def check_return(self) -> None:
         """Check the cluster after all its data has returned to `moment`, and the controllers have started again."""

@@ -176,7 +176,7 @@ async def test_replaced_pod_does_not_return(lab: Lab, guest: Guest) -> None:
     guest.kubectl("delete", "pod/old", "configmap/settings")
     preview = await confirm(pod)
     assert guest.names("pods") == []
-    assert "These objects are missing: configmaps shop/settings." in preview
+    assert "These objects are missing: configmap/settings in namespace shop." in preview
 
 
 @pytest.mark.slow
@@ -187,7 +187,7 @@ async def test_old_volume_of_a_moved_disk_does_not_return(lab: Lab, guest: Guest
     guest.bind("new")
     preview = await confirm(pod)
     assert guest.names("pv") == ["persistentvolume/new"]
-    assert "persistentvolumes new may have the same disk" in preview
+    assert "persistentvolume/new may have the same disk" in preview
 
 
 @pytest.mark.slow
@@ -199,7 +199,7 @@ async def test_secret_of_another_namespace_does_not_return(lab: Lab, guest: Gues
     guest.kubectl("delete", "secret/revoked", "-n", "default")
     preview = await confirm(pod)
     assert guest.names("secrets") == ["secret/lost"]
-    assert "secrets shop/lost" in preview
+    assert "secret/lost in namespace shop" in preview
 
 
 @pytest.mark.slow

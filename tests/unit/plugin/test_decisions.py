@@ -82,7 +82,7 @@ def test_explicit_endpoints_replace_the_default() -> None:
 def test_rollback_confirmation_includes_the_writes_before_the_restore_completed() -> None:
     lines = consequences.of_rollback("back", NOW - timedelta(seconds=60), NOW, safety_snapshot=True)
     assert (
-        "All writes to the restored data are lost. Clients could use it from shortly before "
+        "All writes to the restored data will be lost. It has been in use since shortly before "
         "2030-01-01 11:59:00 UTC (60s ago)."
     ) in lines
 
@@ -90,10 +90,10 @@ def test_rollback_confirmation_includes_the_writes_before_the_restore_completed(
 def test_restore_confirmation_shows_the_loss_and_the_risks() -> None:
     lines = consequences.of_data(cluster(), BY_REFERENCE, backup("b", of="z", warning="Corrupt"), NOW)
     text = " ".join([*lines, *consequences.of_replacing_data(safety_snapshot=False)])
-    assert "All writes after 2029-12-31 12:00:00 UTC (24h ago) are lost." in text
+    assert "All writes after 2029-12-31 12:00:00 UTC (24h ago) will be lost." in text
     assert "another EtcdCluster, team/z" in text
     assert "CORRUPT" in text
-    assert "not backed up" in text
+    assert "will not be backed up" in text
 
 
 def test_restart_waits_until_every_pod_is_replaced() -> None:

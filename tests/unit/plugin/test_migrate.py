@@ -154,7 +154,7 @@ def test_consequences_depend_on_who_moves_the_clients() -> None:
     warning = {"reason": "Leases", "message": "Clients hold leases."}
     plain = " ".join(consequences.of_cutover(migration(warnings=[warning])))
     assert all(part in plain for part in ("about 25s", "10m", "move all clients", "Warning: Clients hold leases."))
-    assert "API servers restart" in " ".join(consequences.of_cutover(migration(KUBEADM)))
+    assert "API servers will restart" in " ".join(consequences.of_cutover(migration(KUBEADM)))
 
 
 def test_cluster_status_shows_a_fence_and_its_migration() -> None:

@@ -6,6 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from etcd_operator.api.base import LocalObjectReference
+from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import MAX_RESTORE_LIFETIME
 from etcd_operator.api.source import Source
 from etcd_operator.core.kube.names import Manifest
@@ -14,6 +15,7 @@ from kubectl_etcd.cluster import objects
 from kubectl_etcd.commands import changes, key_restore, restore
 from kubectl_etcd.commands.sources import Choice
 from kubectl_etcd.model.arguments import parse_timeout
+from kubectl_etcd.model.key_restores import key_restore_consequences
 from support.plugin import backup, cluster
 
 CHOICE = Choice(source=Source(backup_ref=LocalObjectReference(name="b")), decryption=None, data=backup("b"))
@@ -94,6 +96,22 @@ def test_prompt_has_the_commands_for_controllers_that_are_not_restarted(
     }
     prompt = prompt_of("restore a --from=b", monkeypatch, binding)
     assert {command for command in ("mv", "scale") if f" {command} " in prompt} == commands
+
+
+def test_ordinary_restore_has_three_facts_and_no_warning(monkeypatch: pytest.MonkeyPatch) -> None:
+    shown: list[str] = []
+    monkeypatch.setattr(changes, "confirm", lambda _kubectl, _cluster, lines, _options: shown.extend(lines))
+    request_of("restore a --from=b")
+    data, loss, outage = shown
+    assert ("backup b" in data, "will be lost" in loss, "unavailable" in outage) == (True, True, True)
+
+
+@pytest.mark.parametrize(("count", "expected"), [(1, "1 key"), (2, "2 keys")])
+def test_undelete_of_config_maps_has_one_fact(count: int, expected: str) -> None:
+    spec = {"clusterRef": {"name": "a"}, "from": {"backupRef": {"name": "b"}}, "keys": {"resources": ["cm"]}}
+    preview = {"id": "id", "revision": 9, "resources": [{"name": "configmaps", "create": count}]}
+    request = EtcdKeyRestore.model_validate({"spec": spec, "status": {"preview": preview}})
+    assert key_restore_consequences(request) == [f"{expected} will be created. No existing key will change."]
 
 
 def test_prompt_for_an_application_mentions_no_controller(monkeypatch: pytest.MonkeyPatch) -> None:

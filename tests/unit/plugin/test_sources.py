@@ -113,9 +113,9 @@ def test_place_is_not_guessed(resources: list[Any], flag: str) -> None:
 def test_confirmation_shows_the_exact_point() -> None:
     source = PLACE.source(None, Target())
     assert consequences.of_data(cluster(), source, latest_point(), NOW)[:2] == [
-        "All data is replaced with backup s-20291231-1200 (revision: 100, keys: 900) and the recorded writes up to "
+        "All data will be replaced with backup s-20291231-1200 (revision: 100, keys: 900), replayed up to "
         "revision 140.",
-        "All writes after 2030-01-01 11:59:00 UTC (60s ago) are lost.",
+        "All writes after 2030-01-01 11:59:00 UTC (60s ago) will be lost.",
     ]
 
 
@@ -123,7 +123,8 @@ def test_confirmation_gives_no_time_for_a_revision_in_the_middle_of_the_recordin
     target = Target(revision=120)
     point = preview(catalog(), target=target)
     assert isinstance(point, Point)
-    assert consequences.of_data(cluster(), PLACE.source(None, target), point, NOW)[1] == "All later writes are lost."
+    lines = consequences.of_data(cluster(), PLACE.source(None, target), point, NOW)
+    assert lines[1] == "All later writes will be lost."
 
 
 def test_empty_backup_of_a_recreated_cluster_is_not_the_latest() -> None:

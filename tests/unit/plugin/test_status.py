@@ -126,7 +126,10 @@ def test_stale_status_is_marked(changes: dict[str, Any], cause: str) -> None:
         ({"cluster": cluster(**lost_quorum_status())}, "Alarms:        unknown"),
         ({"cluster": cluster(conditions=[condition("Available", "NoSpaceAlarm")])}, "Alarms:        NOSPACE"),
         ({"cluster": cluster(conditions=[condition("Degraded", "QuotaNearlyFull", "90%.")])}, "QuotaNearlyFull: 90%."),
-        ({"cluster": cluster(conditions=[condition("SpecWarning", "VolumeTooSmall", "1Gi.")])}, "VolumeTooSmall: 1Gi."),
+        (
+            {"cluster": cluster(conditions=[condition("SpecWarning", "VolumeTooSmall", "1Gi.")])},
+            "(VolumeTooSmall): 1Gi",
+        ),
         ({"cluster": cluster(conditions=[condition("SpecWarning", "RootCertificateShared")])}, "a --ca client"),
         ({"cluster": cluster(conditions=[condition("DeletionBlocked", "InUse")])}, "get apiserverbindings"),
         ({"cluster": cluster(certificates=[certificate("a-peer", expires=-3)])}, "a-peer expired 3d ago"),
@@ -179,7 +182,7 @@ def test_quorum_loss_repeats_the_recovery_that_the_operator_advises(last_member:
     command = "kubectl etcd recover-quorum a --member a-2 --accept-data-loss"
     lost = cluster(**lost_quorum_status(last_member) | {"message": f"Run '{command} -n team'."})
     commands = [step.command for step in next_steps(replace(HEALTHY, cluster=lost))]
-    assert [line for line in commands if " recover " in line] == [f"{command} -n team --context=prod"]
+    assert [line for line in commands if " recover-quorum " in line] == [f"{command} -n team --context=prod"]
     assert any(" snapshot " in line for line in commands) == (last_member == "NoLeader")
 
 
@@ -196,6 +199,17 @@ def test_alarm_is_shown_if_available_has_another_reason() -> None:
     output = show(cluster=cluster(conditions=conditions))
     assert "Alarms:        CORRUPT (NOSPACE may also be active)" in output
     assert "kubectl etcd ctl a -n team --context=prod -- alarm list" in output
+
+
+def test_each_unhealthy_member_has_its_message_once() -> None:
+    members = [
+        {"name": "a-0", "healthy": True},
+        {"name": "a-1", "healthy": False, "reason": "DataMissing", "message": "It has no data."},
+        {"name": "a-2", "healthy": False, "reason": "NoLeader", "message": "It has no leader."},
+    ]
+    output = show(cluster=cluster(members=members, conditions=[condition("Degraded", "R", "It has no data.")]))
+    assert "\n\na-1: It has no data.\na-2: It has no leader.\n\n" in output
+    assert output.count("It has no data.") == 1
 
 
 def test_narrow_terminal_does_not_split_a_command(monkeypatch: pytest.MonkeyPatch) -> None:

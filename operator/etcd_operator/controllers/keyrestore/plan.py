@@ -29,7 +29,7 @@ from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.managed_fields import field_set_at
 from etcd_operator.core.kube.names import RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.problem import Problem, counted, sentences
+from etcd_operator.core.problem import Problem, count_of, sentences
 from etcd_operator.core.steps import Create, Step, update_metadata
 from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
 
@@ -128,7 +128,7 @@ def _report_outcome(observed: Observation) -> KeyRestorePlan | None:
 
 def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan:
     log = _refer_to_log(observed, writer_pod_name(observed.restore), "each key")
-    message = sentences(f"Restored {counted(result.keys, 'key')}.", log)
+    message = sentences(f"Restored {count_of(result.keys, 'key')}.", log)
     if observed.restore.spec.mode == "Replace":
         message = (
             f"Restored the keys under {observed.restore.spec.keys.prefix}, except those with a lease. "
@@ -233,7 +233,7 @@ def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> 
     creations = sum(counts.create for counts in preview.resources)
     losses = sum(counts.overwrite + counts.delete for counts in preview.resources)
     confirm = observed.restore.spec.confirm
-    changes = f"create {counted(creations, 'key')}" + (f", and overwrite or delete {losses}" if losses else "")
+    changes = f"create {count_of(creations, 'key')}" + (f", and overwrite or delete {losses}" if losses else "")
     message = sentences(
         f"The restore will {changes}.",
         f"Review status.preview, or the full list in the log of pod {preview_pod_name(observed.restore)}.",

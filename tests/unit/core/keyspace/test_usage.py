@@ -69,7 +69,7 @@ def test_free_pages_need_only_a_defragmentation() -> None:
 
 def test_small_database_with_an_unknown_quota_gets_no_remedy() -> None:
     (remedy,) = choose_remedies(measure([(b"/app/a", VALUE)] * 3), "NAME", None)
-    assert "quota is unknown" in remedy.text
+    assert "pass the cluster's name" in remedy.text
 
 
 def test_full_database_without_a_main_cause_has_remedies() -> None:

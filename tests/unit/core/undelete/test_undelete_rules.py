@@ -74,10 +74,10 @@ def test_selections_narrow_each_other(selection: Selection, expected: set[str]) 
     ("selection", "text"),
     [
         (Selection(namespaces=("shop", "sho")), "no keys for namespace/sho"),
-        (Selection(namespaces=("shop", "sho"), resources=("secrets",)), "no keys for secrets in the namespace sho"),
+        (Selection(namespaces=("shop", "sho"), resources=("secrets",)), "no keys for secrets in namespace sho"),
         (Selection(resources=("services.serving.example.com",)), "no keys for"),
         (Selection(namespaces=("shop",), resources=("crds",)), "no keys for"),
-        (Selection(objects=("secret/token",)), "in the namespace kube-system, shop, shopping"),
+        (Selection(objects=("secret/token",)), "in namespace kube-system, shop, shopping"),
         (named("widget/a"), "Use one of widgets.example.com, widgets.example.org"),
     ],
 )
@@ -102,13 +102,14 @@ def test_shared_etcd_needs_the_prefix() -> None:
 @pytest.mark.parametrize("selection", [SHOP, Selection(namespaces=("shop",)), named("crd/widgets.example.com")])
 def test_container_that_was_never_deleted_only_lists_what_it_lacks(selection: Selection) -> None:
     refusal = undelete(selection, without("example.com/widgets/shop/a")).refusal
-    assert "has not been deleted since the backup. These objects are missing: widgets.example.com shop/a." in refusal
+    assert "has not been deleted since the backup." in refusal
+    assert "These objects are missing: widgets.example.com/a in namespace shop." in refusal
 
 
 def test_owner_waits_until_its_deleted_pod_is_gone() -> None:
     live = without(*DEPLOYMENT) | {"pods/shop/web": stored("pod", owner="set", deletionTimestamp=TIME)}
     changes = undelete(named("deployment/web"), live)
-    assert "pods shop/web is still being deleted" in obstacle(changes, "replicasets/shop/web")
+    assert "pod/web in namespace shop is still being deleted" in obstacle(changes, "replicasets/shop/web")
 
 
 def test_namespace_that_was_created_again_counts_as_deleted() -> None:
@@ -161,14 +162,14 @@ LABELED = stored("bare", labels={"app": "web"})
         ("secrets/shop/token", None, {"secrets/shopping/token": None, "secrets/kube-system/token": None}, "key"),
         ("roles/shop/x", stored("x", version="rbac.authorization.k8s.io/v1beta1"), {}, "stored as v1beta1"),
         ("deployments/shop/web", None, {"deployments/shop/web": stored("new")}, "another UID"),
-        ("replicasets/shop/web", None, {"deployments/shop/web": stored("new")}, "its owner does not return"),
-        ("deployments/shop/web", None, {"replicasets/shop/new": LABELED}, "take over replicasets shop/new"),
-        ("replicasets/shop/web", None, {"pods/shop/new": LABELED}, "take over pods shop/new"),
+        ("replicasets/shop/web", None, {"deployments/shop/web": stored("new")}, "its owner is not restored"),
+        ("deployments/shop/web", None, {"replicasets/shop/new": LABELED}, "take over replicaset.apps/new"),
+        ("replicasets/shop/web", None, {"pods/shop/new": LABELED}, "take over pod/new"),
         ("pods/shop/x", LABELED, {"replicasets/shop/new": stored("new", "other", WEB)}, "would adopt it"),
-        ("pods/shop/web", None, {}, "a controller creates it"),
-        ("pods/shop/web", ENCRYPTED, {"pods/b/x": ENCRYPTED}, "a controller creates it"),
-        ("endpointslices/shop/x", stored("x", owner="service"), {}, "a controller creates it"),
-        ("services/endpoints/shop/web", stored("x"), {}, "a controller creates it"),
+        ("pods/shop/web", None, {}, "controllers recreate"),
+        ("pods/shop/web", ENCRYPTED, {"pods/b/x": ENCRYPTED}, "controllers recreate"),
+        ("endpointslices/shop/x", stored("x", owner="service"), {}, "controllers recreate"),
+        ("services/endpoints/shop/web", stored("x"), {}, "controllers recreate"),
         ("leases/shop/x", stored("x"), {}, "out of date"),
         ("minions/x", stored("x"), {}, "Restart its kubelet"),
         ("volumeattachments/x", stored("x"), {}, "another node"),
@@ -328,8 +329,19 @@ def test_stateful_set_waits_for_a_claim_whose_disk_still_exists(live: Values, re
     assert ("statefulsets/shop/db" in created(undelete(SHOP, {**NO_SHOP, **live}, backup))) == returns
 
 
+@pytest.mark.parametrize(
+    ("selection", "live", "is_warned"),
+    [(SHOP, {}, True), (BOTH, {}, True), (SHOP, {VOLUME: volume()}, False), (named("cm/settings"), {}, False)],
+)
+def test_preview_warns_of_lost_files_only_if_a_selected_volume_was_deleted(
+    selection: Selection, live: Values, is_warned: bool
+) -> None:
+    changes = undelete(selection, {**NEW_SHOP, **live}, BACKUP | BOUND | ERASED)
+    assert ("files on a deleted PersistentVolume" in " ".join(changes.warnings)) == is_warned
+
+
 def test_advice_to_wait_for_a_deletion_saves_the_disks_first() -> None:
-    backup, advice = BACKUP | BOUND | ERASED, "reclaim policy of persistentvolumes disk to Retain"
+    backup, advice = BACKUP | BOUND | ERASED, "reclaim policy of persistentvolume/disk to Retain"
     live = backup | {CLAIM: stored("claim", spec={"volumeName": "disk"}, deletionTimestamp=TIME)}
     assert advice in undelete(named("pvc/data"), live, backup).obstacles[f"/registry/{CLAIM}".encode()]
     assert "Retain" not in str(undelete(named("pvc/data"), live | {VOLUME: volume()}, backup).obstacles)
@@ -344,6 +356,32 @@ def test_namespace_that_has_returned_before_gets_only_the_selected_credentials()
 
 
 # --- The writes and the report
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("jobs/shop/charge", "job.batch/charge in namespace shop"),
+        ("namespaces/shop", "namespace/shop"),
+        ("ingress/shop/web", "ingress.networking.k8s.io/web in namespace shop"),
+        ("networkpolicies/shop/web", "networkpolicy.networking.k8s.io/web in namespace shop"),
+        ("services/endpoints/shop/web", "endpoints/web in namespace shop"),
+        (CRD, "customresourcedefinition.apiextensions.k8s.io/widgets.example.com"),
+        (WIDGET, "widget.example.com/a in namespace shop"),
+        ("example.org/gadgets/a", "gadgets.example.org/a"),
+    ],
+)
+def test_object_is_named_as_kubectl_does_and_can_be_selected_by_that_name(path: str, expected: str) -> None:
+    backup = BACKUP | {path: stored("x"), CRD: stored("crd", spec={"names": {"kind": "Widget"}})}
+    key = f"/registry/{path}".encode()
+    assert compare(SHOP, {}, backup).describe(key) == expected
+    assert key in compare(named(expected.split(maxsplit=1)[0]), {}, backup).selected
+
+
+def test_skipped_objects_name_their_common_namespace_once() -> None:
+    backup = BACKUP | {"pods/shop/web-2": stored("pod-2", owner="set")}
+    conflicts = preview_fields(compare(SHOP, NO_SHOP, backup), undelete(SHOP, NO_SHOP, backup))["conflicts"]
+    assert conflicts == ["Skipped pod/web, pod/web-2 in namespace shop: controllers recreate such objects as needed."]
 
 
 def test_third_generation_and_volumes_have_later_rounds() -> None:
@@ -368,7 +406,7 @@ def test_claim_precedes_the_stateful_set_that_owns_it() -> None:
 
 def test_claim_that_was_created_again_names_the_volume_with_the_data() -> None:
     changes = undelete(SHOP, NO_SHOP | {VOLUME: volume(), CLAIM: stored("other")}, BACKUP | BOUND)
-    assert "persistentvolumes disk" in changes.obstacles[f"/registry/{CLAIM}".encode()]
+    assert "persistentvolume/disk" in changes.obstacles[f"/registry/{CLAIM}".encode()]
 
 
 def transactions(max_operations: int) -> list[list[str]]:
@@ -397,10 +435,10 @@ def test_oversized_key_is_refused_before_anything_is_written() -> None:
 def test_large_preview_fits_into_the_status_and_is_complete_in_the_log() -> None:
     backup = BACKUP | {f"example.com/kinds{number}/shop/x": stored(f"k{number}") for number in range(300)}
     backup |= {f"novelties{number}/shop/x": stored(f"n{number}") for number in range(300)}
-    backup |= {"networkpolicies/shop/x": stored("x")}
+    backup |= {"networkpolicies/shop/x": stored("x"), CLAIM: BOUND[CLAIM]}
     comparison, changes = compare(SHOP, NEW_SHOP, backup), undelete(SHOP, NEW_SHOP, backup)
-    assert len(changes.warnings) == 3
+    assert len(changes.warnings) == 4
     preview = {"id": "0" * 12, "revision": 10**14, **preview_fields(comparison, changes)}
     assert len(Succeeded({"preview": preview, "refusal": limit_refusal("ä" * 900)}).to_json().encode()) < 4096
     objects, conflicts = parse_preview_log("\n".join(preview_log(comparison, changes)))
-    assert (len(objects), len(conflicts)) == (len(changes.writes), 303)
+    assert (len(objects), len(conflicts)) == (len(changes.writes), 304)
