@@ -33,7 +33,7 @@ def test_name_of_a_cluster_is_not_taken_for_a_member() -> None:
 def test_only_the_unhealthy_member_can_be_replaced() -> None:
     degraded = cluster(members=member_statuses(m1={"healthy": False}))
     check_replaceable(degraded, "a-1")
-    with pytest.raises(CommandError, match="until a-1 is healthy"):
+    with pytest.raises(CommandError, match="others are unhealthy: a-1"):
         check_replaceable(degraded, "a-2")
     with pytest.raises(CommandError, match="has no member a-3"):
         check_replaceable(degraded, "a-3")
