@@ -167,7 +167,7 @@ def usage(
     identity_secret: IdentitySecret = None,
     output: Format = None,
 ) -> None:
-    """Show what takes the space in the database, and how to free it.
+    """Show what fills the database, and how to free space.
 
     A temporary pod analyzes a snapshot of one member, which works even if the quota is exhausted. No values are
     printed. With --from or --from-file, NAME is optional and provides only the quota.
@@ -279,7 +279,7 @@ def accept(
     """Choose the current data as the source for disaster recovery.
 
     Run this after a failover, or after you deleted most keys on purpose. A restore with --latest then uses this data
-    without asking, and earlier backups can expire. Never run it in a drill that uses the store of production.
+    without asking, and earlier backups can expire. Never run it in a drill that uses production's store prefix.
 
     The command records your choice in a new backup.
     """
@@ -388,7 +388,8 @@ def restore(
 
     --from-file uploads the file to a new PVC, which also receives the safety snapshot.
 
-    With --prefix, etcd keeps running, and other keys do not change. Stop the clients of the prefix first.
+    With --prefix, etcd keeps running, and other keys do not change. Stop the clients of the prefix first. A safety
+    snapshot is always taken, and --dry-run ends after the preview.
 
     For a new cluster that waits for its initial data, the command sets spec.bootstrap.from instead.
     """

@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from typing import Literal, get_args, get_origin, get_type_hints
 
 from typer.core import TyperGroup, TyperOption
 from typer.main import get_command
@@ -61,7 +61,11 @@ def completions(arguments: Sequence[str]) -> list[str]:
 def _candidates(kubectl: Kubectl, words: Sequence[str], *, is_flag: bool) -> list[str] | None:
     """Return the words that can follow `words`, or None if a file name follows."""
     root = get_command(app)
-    command, words = _find_command(root, words)
+    assert isinstance(root, TyperGroup)
+    command = root.commands.get(words[0], root) if words else root
+    if command is not root and isinstance(command, TyperGroup):
+        words = words[1:]
+        command = command.commands.get(words[0], command) if words else command
     parameters = [*command.params, *root.params]
     options = {
         flag: option
@@ -84,15 +88,6 @@ def _candidates(kubectl: Kubectl, words: Sequence[str], *, is_flag: bool) -> lis
         return None
     annotation = get_type_hints(inspect.unwrap(command.callback)).get(expected.name) if command.callback else None
     return _choices(annotation) or _look_up(kubectl, expected.name, cluster=next(iter(given), ""))
-
-
-def _find_command(root: Any, words: Sequence[str]) -> tuple[Any, Sequence[str]]:
-    """Return the command or group that the words name, and the words from its name on. The types are Click's."""
-    command = root.commands.get(words[0], root) if words else root
-    if command is root or not isinstance(command, TyperGroup):
-        return command, words
-    words = words[1:]
-    return command.commands.get(words[0], command) if words else command, words
 
 
 def _choices(annotation: object) -> list[str]:
