@@ -108,7 +108,7 @@ class DeletionSearch:
         Args:
             time: None if it is unknown, because the recorder caught up on the writes later.
             base_revision: That of the oldest backup that the search has passed, if any. It shows an object that has
-                been terminating for longer, so the search need not read all segments to rule that out. A
+                been terminating for longer, so the search need not read the whole recording to rule that out. A
                 Namespace or a CRD always has such a write.
         """
 

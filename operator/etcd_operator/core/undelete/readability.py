@@ -41,7 +41,7 @@ def _may_encrypt_everything(state: Undelete) -> bool:
 
 
 def check_custom_version(state: Undelete, candidate: Candidate) -> str | None:
-    """Compare a custom resource with its live CRD. A CRD that is restored with it is from the same moment."""
+    """Compare a custom resource with its live CRD. One that returns with it is from the same moment."""
     key = Location(state.scope.prefix, CRDS).key(candidate.resource)
     live_facts, old_facts = state.comparison.live.get(key), state.comparison.facts_in_backup(key)
     if live_facts is None or (old_facts and old_facts.digest == live_facts.digest):

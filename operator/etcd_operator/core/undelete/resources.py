@@ -27,7 +27,7 @@ class Decision(NamedTuple):
     """The treatment of one resource.
 
     Attributes:
-        effect: Why an object is skipped. It follows a colon in the preview.
+        effect: Why an object is left out. It follows a colon in the preview.
         grants_access: The preview lists it first, because someone may have deleted it to revoke that access.
         needs_content: The checks read the object, so it must be named if it is encrypted at rest.
     """

@@ -1,7 +1,7 @@
-"""Decides which of the selected objects are restored.
+"""Decides which objects of the scope return.
 
-A check returns the obstacle that keeps an object from being restored, or None. The obstacle follows the object's name
-and a colon in the preview.
+A check returns the obstacle that keeps an object from returning, or None. The obstacle follows the object's name and a
+colon in the preview.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -73,7 +73,7 @@ def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
 
 
 def _advise_waiting(state: Undelete) -> str:
-    """A PVC that a pod still mounts has its data, but the end of its deletion can erase the disk."""
+    """A claim that a pod still mounts has its data, but the end of its deletion can erase the disk."""
     if not state.unretained_volumes:
         return "Try again when it is gone."
     names = list_names(state.unretained_volumes, limit=3)
@@ -285,7 +285,7 @@ def _check_owners(state: Undelete, candidate: Candidate, returning: Container[by
         return candidate.unless_named("its owner exists, and recreates it if needed.")
     if alive or any(key in returning for key in owners.values()):
         return None
-    # A PVC that the garbage collector deletes can take its disk along.
+    # A claim that the garbage collector deletes can take its disk along.
     if len(owners) < len(stored.owner_uids) and not stored.volume_name:
         return candidate.unless_named("its owner is unknown or encrypted, so Kubernetes may delete it again.")
     return "its owner is not restored, so Kubernetes would delete it again."

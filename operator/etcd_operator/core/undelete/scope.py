@@ -1,4 +1,4 @@
-"""Finds the objects of a backup that a selection means, and the dependents that were deleted with them."""
+"""Finds the objects of a backup that a selection means, and those that their deletion takes along."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
@@ -47,7 +47,7 @@ class Scope:
         named: The objects that the user named.
         containers: The Namespaces and CRDs among them, if they stand for all of their contents.
         requested: The named objects, and all others that match the selection.
-        keys: These, their dependents, and the PersistentVolumes of their PVCs. Sorted.
+        keys: These, their dependents, and the PersistentVolumes of their claims. Sorted.
         key_by_uid: The readable objects that can own one of them.
     """
 
@@ -173,7 +173,7 @@ def _possible_relatives(requested: Set[bytes], locations: Mapping[bytes, Locatio
 def _read_relations(
     backup: Mapping[bytes, KeyValue], locations: Mapping[bytes, Location]
 ) -> tuple[dict[str, bytes], dict[bytes, list[bytes]]]:
-    """Return the key of each UID, and for each key the keys that can be deleted with it."""
+    """Return the key of each UID, and for each key those that its deletion can take along."""
     key_by_uid: dict[str, bytes] = {}
     followers: defaultdict[str, list[bytes]] = defaultdict(list)
     for key, location in locations.items():

@@ -98,7 +98,7 @@ class Undelete:
 
     @cached_property
     def unretained_volumes(self) -> list[str]:
-        """The names of the selected live volumes whose disks Kubernetes erases when their PVCs are gone."""
+        """The names of the selected live volumes whose disks Kubernetes erases when their claims are gone."""
         selected = ((key, live) for key, live in self.live_objects(VOLUMES).items() if key in self.comparison.selected)
         return [
             self.comparison.describe(key)
