@@ -73,7 +73,7 @@ class DeletionSearch:
             elif stored is None and value and known.time - time < MAX_DELETION_SPREAD and self._may_finalize(key):
                 raise RefusedError(
                     f"The deletion ended at {timestamp(known.time)}, but encryption at rest hides when it began. "
-                    "Choose a time before that."
+                    "Choose a time before it began."
                 )
             else:
                 self._deletions[key] = replace(known, is_complete=True)

@@ -30,8 +30,8 @@ def check_encoding(state: Undelete, candidate: Candidate) -> str | None:
     elif any(not other.encryption_key for other in in_use):
         form = "in a stable version"
     return (
-        f"no current {resource} are stored {form}, so the API server may be unable to read it. To show that it can, "
-        "let it store one that way, and try again."
+        f"no current {resource} are stored {form}, so the API server may be unable to read it. If it can, create "
+        "any such object as proof, and try again."
     )
 
 
@@ -63,4 +63,4 @@ def check_conversion(state: Undelete, candidate: Candidate, returning: Container
     key = Location(state.scope.prefix, SERVICES).key(definition.conversion_service)
     if key in returning or key in state.comparison.live:
         return None
-    return f"its conversion webhook, {state.comparison.describe(key)}, does not exist. Bring that back first."
+    return f"its conversion webhook, {state.comparison.describe(key)}, does not exist. Undelete that first."

@@ -49,7 +49,7 @@ class Candidate(NamedTuple):
 
     def unless_named(self, effect: str) -> str | None:
         """Return the obstacle for an effect that the user can accept."""
-        return None if self.is_named else f"{effect} To restore it anyway, name it as {self.resource}/NAME."
+        return None if self.is_named else f"{effect} To restore it anyway, also name it as {self.resource}/NAME."
 
 
 @dataclass(frozen=True, kw_only=True)
