@@ -1,85 +1,31 @@
 """Runs `kubectl etcd` with real kubectl against a real API server. No operator runs, so the tests write the status."""
 
 import json
-import os
-import pty
 import re
 import subprocess
 import tarfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import IO
 
 import pytest
 import yaml
 
 from devtools.plugin import Plugin
 from etcd_operator.api.base import API_VERSION, GROUP
-from etcd_operator.core.kube.names import FORCE_CA_ROTATION, ROTATE_PEER, Manifest
+from etcd_operator.core.kube.names import FORCE_CA_ROTATION, ROTATE_PEER
 from integration.kubectl import Kubectl
+from integration.plugin_process import assert_one_line_error, kubectl, plugin, running, set_status, terminal_with
 from integration.support import MakeUser
-from localcluster.build.artifacts import ensure_kubeadm, ensure_kubectl
+from localcluster.build.artifacts import ensure_kubeadm
 from localcluster.progress import Progress
 from support.encryption import RECIPIENT
-from support.plugin import condition, healthy_status, lost_quorum_status
+from support.plugin import condition, lost_quorum_status
 
-
-@pytest.fixture
-def kubectl(admin_kubeconfig: Path, namespace: str) -> Kubectl:
-    return Kubectl(admin_kubeconfig, namespace)
-
-
-@pytest.fixture
-def plugin(admin_kubeconfig: Path, kubectl: Kubectl, monkeypatch: pytest.MonkeyPatch) -> Plugin:
-    """The plugin in a namespace with the healthy EtcdCluster `a`."""
-    # Appending keeps the Python that hack/python selects.
-    monkeypatch.setenv("PATH", os.pathsep.join([os.environ["PATH"], str(ensure_kubectl(Progress()).parent)]))
-    manifest = {"apiVersion": API_VERSION, "kind": "EtcdCluster", "metadata": {"name": "a"}, "spec": {}}
-    kubectl.ok("create", "-f", "-", stdin=manifest)
-    set_status(kubectl, "etcdcluster/a", healthy_status())
-    return Plugin(admin_kubeconfig, kubectl.namespace)
-
-
-def set_status(kubectl: Kubectl, name: str, status: Manifest) -> None:
-    kubectl.ok("patch", name, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
+__all__ = ["kubectl", "plugin"]  # fixtures
 
 
 def stored(kubectl: Kubectl) -> str:
     return kubectl.ok("get", "etcdclusters,etcdbackups,etcdrestores", "-o", "json")
-
-
-def assert_one_line_error(result: subprocess.CompletedProcess[str], text: str) -> None:
-    assert (result.returncode, result.stdout) == (1, "")
-    (line,) = result.stderr.splitlines()
-    assert line.startswith("error: ")
-    assert text in line
-
-
-@contextmanager
-def running(plugin: Plugin, *arguments: str) -> Iterator[IO[str]]:
-    """Yield the combined output of a command while it runs."""
-    with subprocess.Popen(
-        plugin.command(*arguments), env=plugin.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
-    ) as process:
-        assert process.stdout is not None
-        try:
-            yield process.stdout
-        finally:
-            process.terminate()
-
-
-@contextmanager
-def terminal_with(answer: str) -> Iterator[int]:
-    """Yield the file descriptor of a terminal on which the user has typed one line."""
-    keyboard, terminal = pty.openpty()
-    try:
-        os.write(keyboard, f"{answer}\n".encode())
-        yield terminal
-    finally:
-        os.close(keyboard)
-        os.close(terminal)
 
 
 def test_errors_are_one_line(plugin: Plugin, tmp_path: Path) -> None:

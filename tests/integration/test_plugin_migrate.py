@@ -13,7 +13,7 @@ from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.kube.kubeconfig import load_kubeconfig
 from etcd_operator.core.kube.names import Manifest
 from integration.kubectl import Kubectl
-from integration.test_plugin import assert_one_line_error, kubectl, plugin, running, set_status
+from integration.plugin_process import assert_one_line_error, kubectl, plugin, running, set_status
 from support.plugin import attempt, ready_migration_status
 
 __all__ = ["kubectl", "plugin"]

@@ -29,8 +29,16 @@ from etcd_operator.core.continuous.segments import Segment, Span, to_millisecond
 from etcd_operator.core.helper.protocol import Failed
 from etcd_operator.core.kube.names import Manifest
 from integration.kubectl import Kubectl
-from integration.test_plugin import assert_one_line_error, kubectl, plugin, running, set_status
-from integration.test_plugin_store import SCHEDULE, STORE, store
+from integration.plugin_process import (
+    SCHEDULE,
+    STORE,
+    assert_one_line_error,
+    kubectl,
+    plugin,
+    running,
+    set_status,
+    store,
+)
 from support.encryption import RECIPIENT
 from support.plugin import condition, healthy_status, lost_quorum_status
 from support.stored_backups import save_backup

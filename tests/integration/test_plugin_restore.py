@@ -15,7 +15,7 @@ from devtools.plugin import Plugin
 from devtools.project import ROOT
 from integration.etcd_processes import local_etcd
 from integration.kubectl import Kubectl
-from integration.test_plugin import assert_one_line_error, kubectl, plugin, running, set_status
+from integration.plugin_process import assert_one_line_error, kubectl, plugin, running, set_status
 from localcluster.build.artifacts import ensure_kubectl
 from localcluster.progress import Progress
 from support.restores import LONG_AGO, REQUEST_ID, manifest

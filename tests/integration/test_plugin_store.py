@@ -4,7 +4,6 @@ There is no kubelet. A wrapper around kubectl runs the real agent when the plugi
 """
 
 import json
-import os
 import re
 import shlex
 from datetime import UTC, datetime, timedelta
@@ -13,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from devtools.plugin import Plugin
-from devtools.project import ROOT
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.api.base import API_VERSION, GROUP
 from etcd_operator.core.continuous.segments import Segment, Span, to_milliseconds
@@ -21,55 +19,21 @@ from etcd_operator.core.helper.protocol import STORE_VARIABLE
 from etcd_operator.core.kube.names import MANAGER, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from integration.kubectl import Kubectl
-from integration.test_plugin import assert_one_line_error, kubectl, plugin, set_status
-from localcluster.build.artifacts import ensure_kubectl
-from localcluster.progress import Progress
+from integration.plugin_process import (
+    SCHEDULE,
+    STATUS_PROGRAM,
+    STORE,
+    assert_one_line_error,
+    kubectl,
+    plugin,
+    set_status,
+    store,
+)
 from support.plugin import lost_quorum_status
 from support.stored_backups import save_backup
 
-__all__ = ["kubectl", "plugin"]
+__all__ = ["kubectl", "plugin", "store"]
 pytestmark = pytest.mark.slow
-
-STORE = {"s3": {"bucket": "etcd", "proxyURL": "http://proxy:3128"}}
-SCHEDULE = {"scheduleRef": {"name": "s"}}
-
-WRAPPER = """#!/usr/bin/env bash
-if [[ "$2" == logs ]]; then
-  exec cat "$WORK/log"
-elif [[ "$2 $3" == "get pod" ]]; then
-  arguments=$("$KUBECTL" "$1" get pod "$4" --output='jsonpath={.spec.containers[0].command[1:]}')
-  "$PYTHON" $arguments --result="$WORK/result" >"$WORK/log"
-  status=$("$PYTHON" -c "$STATUS_PROGRAM" $? "$WORK/result")
-  "$KUBECTL" "$1" patch pod "$4" --subresource=status --type=merge --patch="$status" >/dev/null
-fi
-exec "$KUBECTL" "$@"
-"""
-STATUS_PROGRAM = """
-import json, sys
-state = {"terminated": {"exitCode": int(sys.argv[1]), "message": open(sys.argv[2]).read()}}
-container = {"name": "store", "state": state, "image": "i", "imageID": "", "ready": False, "restartCount": 0}
-print(json.dumps({"status": {"containerStatuses": [container]}}))
-"""
-
-
-@pytest.fixture
-async def store(plugin: Plugin, kubectl: Kubectl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The file for --store. Its store has two backups, and the namespace enforces restricted Pod Security."""
-    kubectl.ok("label", "namespace", plugin.namespace, "pod-security.kubernetes.io/enforce=restricted")
-    set_status(kubectl, "etcdcluster/a", {"helpers": {"image": "operator:1"}})
-    (tmp_path / "bin").mkdir()
-    (tmp_path / "bin" / "kubectl").write_text(WRAPPER)
-    (tmp_path / "bin" / "kubectl").chmod(0o755)
-    monkeypatch.setenv("KUBECTL", str(ensure_kubectl(Progress())))
-    monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=os.pathsep)
-    monkeypatch.setenv("PYTHON", str(ROOT / "hack" / "python"))
-    monkeypatch.setenv("WORK", str(tmp_path))
-    monkeypatch.setenv("STATUS_PROGRAM", STATUS_PROGRAM)
-    monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "backups")}))
-    for revision, name in enumerate(("monday", "friday"), 1000):
-        await save_backup(Folder(tmp_path / "backups"), name, revision=revision, namespace=plugin.namespace)
-    (tmp_path / "store.yaml").write_text(json.dumps(STORE))
-    return tmp_path / "store.yaml"
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from devtools.plugin import Plugin
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from integration.kubectl import Kubectl
-from integration.test_plugin import kubectl, plugin, set_status, terminal_with
+from integration.plugin_process import kubectl, plugin, set_status, terminal_with
 from support.restores import SOURCE
 
 __all__ = ["kubectl", "plugin"]

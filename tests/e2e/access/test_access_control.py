@@ -1,7 +1,6 @@
 """Access control is enabled on a running cluster, confines an API server, and survives a restore."""
 
 import asyncio
-from dataclasses import replace
 
 import grpc.aio
 import pytest
@@ -9,7 +8,7 @@ from aetcd import rpc
 
 from devtools.hosted import LABELS, NAME, HostedApiServer
 from devtools.s3_server import S3Server
-from e2e.access.test_binding import PROXY
+from e2e.access.helpers import PROXY, TIMEOUT_SECONDS, endpoint_for, may_read, wait_enforced
 from e2e.framework.backups import (
     apply_backup,
     apply_s3_secrets,
@@ -18,44 +17,15 @@ from e2e.framework.backups import (
     wait_backup_state,
     wait_restore,
 )
-from e2e.framework.cluster import Etcd, Manifest, is_ready_pod
+from e2e.framework.cluster import Etcd, is_ready_pod
 from e2e.framework.hosted import Binding
-from etcd_operator.clients.etcd.client import EtcdClient, open_channel
+from etcd_operator.clients.etcd.client import open_channel
 from etcd_operator.core.apiserver.task import tls_identity
-from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
+from etcd_operator.core.etcd.model import TLSIdentity
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Unverified HTTPS request")]
 
 WEB = {"name": "web", "permissions": [{"prefix": "/web/", "access": "ReadWrite"}]}
-TIMEOUT_SECONDS = 120
-
-
-def endpoint_for(etcd: Etcd, identity: TLSIdentity | None) -> Endpoint:
-    return replace(etcd.endpoint(etcd.pods()["a-0"]["status"]["podIP"]), tls=identity)
-
-
-def may_read(etcd: Etcd, identity: TLSIdentity | None, key: str) -> bool:
-    async def read() -> None:
-        async with EtcdClient() as client:
-            await client.get(endpoint_for(etcd, identity), key.encode())
-
-    try:
-        asyncio.run(read())
-    except EtcdError as error:
-        if error.kind != ErrorKind.AUTH:
-            raise
-        return False
-    return True
-
-
-def wait_enforced(etcd: Etcd) -> None:
-    def is_enforced(cluster: Manifest) -> bool:
-        status = cluster["status"]
-        is_current = status["observedGeneration"] == cluster["metadata"]["generation"]
-        return is_current and (status["phase"], status.get("accessControl", {}).get("phase")) == ("Ready", "Enforced")
-
-    etcd.wait(is_enforced, what="access control is enforced", timeout=TIMEOUT_SECONDS)
 
 
 async def remove_client_during_its_watch(etcd: Etcd, identity: TLSIdentity | None) -> None:

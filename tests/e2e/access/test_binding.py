@@ -8,16 +8,14 @@ from typing import Any
 import pytest
 
 from devtools.hosted import CONTROLLERS, LABELS, NAME, HostedApiServer
+from e2e.access.helpers import PROXY, ROLLOUT_TIMEOUT_SECONDS, binding_of, etcd_of
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, suspend_operator
 from e2e.framework.hosted import Binding, all_use_servers
 from e2e.framework.hosted_workload import run_workload
 
-PROXY = {"resources": {"requests": {"cpu": "20m", "memory": "32Mi"}}}
 TLS = {"client": {"rotationGracePeriod": "20s"}}
 #: Field manager of the tests' requests.
 TEST_FIELD_MANAGER = "pykube-ng"
-#: Seconds for two API servers to be replaced one after the other on a busy machine.
-ROLLOUT_TIMEOUT_SECONDS = 240.0
 
 
 pytestmark = pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
@@ -48,14 +46,6 @@ def hosted(installed: Cluster) -> Iterator[HostedApiServer]:
                 timeout=120,
             )
         yield server
-
-
-def etcd_of(hosted: HostedApiServer) -> Etcd:
-    return Etcd(cluster=hosted.cluster, namespace=hosted.namespace, name="a")
-
-
-def binding_of(hosted: HostedApiServer, name: str = "hosted") -> Binding:
-    return Binding(cluster=hosted.cluster, namespace=hosted.namespace, name=name)
 
 
 def proxy_url(hosted: HostedApiServer) -> str:

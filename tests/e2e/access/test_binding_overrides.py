@@ -14,8 +14,7 @@ import pytest
 import requests
 
 from devtools.hosted import LABELS, NAME, HostedApiServer
-from e2e.access.test_binding import ROLLOUT_TIMEOUT_SECONDS, binding_of, etcd_of
-from e2e.access.test_certificates import apply_ca_secret
+from e2e.access.helpers import ROLLOUT_TIMEOUT_SECONDS, apply_ca_secret, binding_of, etcd_of
 from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 

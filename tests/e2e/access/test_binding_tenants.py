@@ -8,7 +8,7 @@ import pytest
 from devtools.hosted import HostedApiServer
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
-from e2e.access.test_access_control import endpoint_for, may_read, wait_enforced
+from e2e.access.helpers import endpoint_for, may_read, wait_enforced
 from e2e.framework.backups import pass_a_moment, start_recording, wait_restore_state
 from e2e.framework.cluster import Cluster, Etcd, fresh_namespace
 from e2e.framework.hosted import Binding

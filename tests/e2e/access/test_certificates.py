@@ -14,6 +14,7 @@ import pytest
 import yaml
 
 from devtools import environment
+from e2e.access.helpers import apply_ca_secret
 from e2e.framework.cluster import (
     ETCDCTL,
     Cluster,
@@ -31,7 +32,7 @@ from e2e.framework.writers import Writers, run_writers
 from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.pki.inspection import inspect, signed_by, split_bundle
-from etcd_operator.core.pki.issuing import KeyPair, generate_ca
+from etcd_operator.core.pki.issuing import generate_ca
 
 pytestmark = pytest.mark.slow
 
@@ -126,13 +127,6 @@ def test_expiring_cas_are_rotated_under_load(etcd: Etcd) -> None:
         assert timedelta(hours=999) < valid <= timedelta(hours=1000)
     wait_certificate_served(etcd, PEER, inspect(etcd.secret("peer")["tls.crt"]).fingerprint)
     check_no_disruption(etcd, writers, before)
-
-
-def apply_ca_secret(etcd: Etcd, name: str, ca: KeyPair) -> None:
-    """Store a user-provided CA in a Secret."""
-    metadata = {"name": name, "namespace": etcd.namespace}
-    data = {"tls.crt": ca.cert_pem.decode(), "tls.key": ca.key_pem.decode()}
-    etcd.cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})
 
 
 def use_provided_ca(etcd: Etcd, side: str, secret: str) -> None:

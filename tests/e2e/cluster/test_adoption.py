@@ -5,13 +5,12 @@ import json
 import pytest
 
 from devtools import environment
+from e2e.cluster.helpers import OWNED, pinned_pod_template, run
 from e2e.framework.cluster import Etcd, Manifest, condition_of
 from e2e.framework.members import resize
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
-
-OWNED = ("statefulsets", "configmaps", "services", "poddisruptionbudgets", "networkpolicies", "secrets", "pods")
 
 
 def delete_all(etcd: Etcd) -> None:
@@ -133,17 +132,6 @@ def test_data_on_unannotated_volumes_is_not_served(etcd: Etcd) -> None:
     etcd.wait_available()
     assert etcd.status()["clusterID"] != before
     assert etcd.read("foreign") == ""
-
-
-def pinned_pod_template(local: LocalCluster) -> dict[str, object]:
-    """Return a pod template pinned to the last node, so that the volumes of two clusters share a disk."""
-    return {"spec": {"nodeSelector": {"kubernetes.io/hostname": local.nodes[-1].name}}}
-
-
-def run(local: LocalCluster, script: str) -> None:
-    """Run a shell script on the last node."""
-    result = local.exec(local.nodes[-1].name, ["sh", "-ec", script])
-    assert result.returncode == 0, result
 
 
 def is_in_restart_backoff(pod: Manifest) -> bool:

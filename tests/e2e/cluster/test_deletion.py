@@ -3,7 +3,7 @@
 import pytest
 
 from devtools.kube import Manifest
-from e2e.cluster.test_adoption import OWNED
+from e2e.cluster.helpers import OWNED
 from e2e.framework.cluster import Etcd, suspend_operator
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ from pathlib import PurePosixPath
 import pytest
 
 from devtools.kube import Manifest
-from e2e.cluster.test_adoption import pinned_pod_template, run
+from e2e.cluster.helpers import pinned_pod_template, run
 from e2e.framework.cluster import Etcd, fresh_namespace
 from localcluster.cluster import Cluster as LocalCluster
 

@@ -9,6 +9,7 @@ import pytest
 from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.clients.etcd.keyspace import KEYS_PER_PAGE
 from etcd_operator.core.apiserver.task import STATIC_POD_PATH, Result
+from integration.agent.helpers import certificate
 from integration.etcd_processes import LocalEtcd, local_etcd
 from support.fakes.node import NEW_FLAGS, OLD_FLAGS, Node, key_counts, plan, pod
 
@@ -41,14 +42,6 @@ def node(tmp_path: Path, current: LocalEtcd) -> Node:
         fake_node.files.path(OLD_FLAGS[flag]).write_bytes(tls_files[file])
     fake_node.run_with(pod(old_flags(current)))
     return fake_node
-
-
-def certificate(etcd: LocalEtcd) -> dict[str, bytes]:
-    identity = etcd.identity
-    assert identity
-    assert identity.cert
-    assert identity.key
-    return {"ca.crt": identity.ca, "tls.crt": identity.cert, "tls.key": identity.key}
 
 
 def old_flags(current: LocalEtcd) -> dict[str, str]:

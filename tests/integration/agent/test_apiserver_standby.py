@@ -23,7 +23,7 @@ from etcd_operator.controllers.binding.state.observation import ControlPlane
 from etcd_operator.core.apiserver.task import Cutover, Heartbeat, Result, Task
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
 from etcd_operator.core.etcd.model import hex_id
-from integration.agent.test_apiserver_preflight import certificate
+from integration.agent.helpers import certificate
 from integration.api_server import ApiServer
 from integration.etcd_processes import VERSIONS, LocalEtcd, free_ports, issue_test_certificate, local_etcd, until
 from integration.support import open_kube

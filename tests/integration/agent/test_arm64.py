@@ -10,7 +10,7 @@ import pytest
 from devtools.project import ROOT
 from devtools.s3_server import S3Server
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
-from integration.agent.test_backup_programs import BUCKET, BackupHarness, run, status_of
+from integration.agent.backup_harness import BUCKET, BackupHarness, run, status_of
 from integration.etcd_processes import local_etcd
 from localcluster.build import arm64
 from localcluster.progress import Progress

@@ -14,8 +14,7 @@ from etcd_operator.agent.store.bucket import UPLOAD_PART_BYTES
 from etcd_operator.agent.store.errors import ObjectNotFoundError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.core.helper.protocol import EXIT_RETRYABLE, TASK_VARIABLE, UID_VARIABLE, data_name
-from integration.agent.test_backup_programs import MIB, environment, run, save_task
-from integration.agent.test_backup_verification import run_restored_etcd
+from integration.agent.backup_harness import MIB, environment, run, run_restored_etcd, save_task
 from integration.azurite import ACCOUNT, ACCOUNT_KEY, CONTAINER, run_azurite
 from integration.etcd_processes import LocalEtcd, local_etcd
 from support.encryption import KEY_FILE, RECIPIENT, identity_environment

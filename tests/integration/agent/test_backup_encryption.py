@@ -14,8 +14,8 @@ from devtools.s3_server import S3Server
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, TASK_VARIABLE
-from integration.agent.test_backup_programs import BUCKET, MIB, BackupHarness, environment, run, save_task
-from integration.agent.test_backup_relay import certificate, run_relay
+from integration.agent.backup_harness import BUCKET, MIB, BackupHarness, environment, run, save_task
+from integration.agent.relay_process import certificate, run_relay
 from integration.etcd_processes import VERSIONS, etcd_program, free_ports, local_etcd
 from localcluster.build import programs
 from localcluster.progress import Progress

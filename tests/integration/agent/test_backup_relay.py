@@ -1,56 +1,26 @@
 """Tests the relay that serves a backup from a volume, and its clients, over real connections."""
 
 import asyncio
-import contextlib
 import random
 import socket
-import ssl
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from aiohttp import web
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.restore.fetch import fetch
-from etcd_operator.agent.restore.relay import Relay, application
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.core.backup.restore_history import Fork, Origin
 from etcd_operator.core.continuous.segments import HistoryMarker
-from etcd_operator.core.pki.issuing import KeyPair, generate_ca
-from integration.etcd_processes import issue_test_certificate
+from integration.agent.relay_process import UNTRUSTED_CA, certificate, run_relay
 from support.histories import BASE, History
-from unit.agent.backup.test_backups import SNAPSHOT, store_backup
-
-PEER_CA, UNTRUSTED_CA = (generate_ca(name, datetime.now(UTC)) for name in ("peers", "untrusted"))
-
-
-def certificate(folder: Path, *, of: KeyPair = PEER_CA, trusts: KeyPair = PEER_CA) -> str:
-    leaf = issue_test_certificate(of, "peer", server=True)
-    folder.mkdir()
-    for name, content in (("ca.crt", trusts.cert_pem), ("tls.crt", leaf.cert_pem), ("tls.key", leaf.key_pem)):
-        (folder / name).write_bytes(content)
-    return str(folder)
-
-
-@contextlib.asynccontextmanager
-async def run_relay(
-    store: Folder, tls: str = "", *, address: str = "127.0.0.1", port: int = 0, revision: int | None = None
-) -> AsyncIterator[Relay]:
-    """Serve the backup `nightly`, or `BASE` with the segments for `revision`, and yield a client for it."""
-    relay = Relay(token="uid", address=address, certificate=tls, host="a-0.lab.test")
-    runner = web.AppRunner(application(store, BASE if revision else "nightly", relay.token, revision=revision))
-    await runner.setup()
-    try:
-        await web.TCPSite(runner, relay.address, port, ssl_context=relay.tls(ssl.Purpose.CLIENT_AUTH)).start()
-        yield replace(relay, port=runner.addresses[0][1])
-    finally:
-        await runner.cleanup()
+from unit.agent.backup.helpers import SNAPSHOT, store_backup
 
 
 @pytest.mark.parametrize("tls", [True, False])

@@ -1,26 +1,21 @@
 """Tests verification by test restore, which compares the restored keys with what the source member reported."""
 
-import asyncio
-import subprocess
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from etcd_operator.agent.backup.compare import compare
-from etcd_operator.agent.backup.save import Task, read_tls_identity, save
+from etcd_operator.agent.backup.save import Task, save
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.common.loopback import write_identity
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore.fetch import fetch
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.reading import restorable_manifest
 from etcd_operator.core.backup.metadata import BackupManifest, manifest_name
-from etcd_operator.core.etcd.model import Endpoint, hex_id
-from etcd_operator.core.helper.pod import loopback_tls
-from integration.etcd_processes import VERSIONS, LocalEtcd, etcd_program, free_ports, local_etcd
+from etcd_operator.core.etcd.model import hex_id
+from integration.agent.backup_harness import run_restored_etcd
+from integration.etcd_processes import VERSIONS, LocalEtcd, local_etcd
 
 
 async def save_backup(etcd: LocalEtcd, store: Folder) -> BackupManifest:
@@ -47,26 +42,6 @@ async def save_backup(etcd: LocalEtcd, store: Folder) -> BackupManifest:
 def _pem(etcd: LocalEtcd) -> tuple[bytes, bytes, bytes]:
     assert etcd.identity
     return etcd.identity.ca, etcd.identity.cert or b"", etcd.identity.key or b""
-
-
-@asynccontextmanager
-async def run_restored_etcd(folder: Path, version: str) -> AsyncIterator[Endpoint]:
-    """Restore `snapshot.db` and run a standalone etcd on it, as the backup pod does."""
-    client, peer = free_ports(2)
-    data, url = folder / "restored", f"http://localhost:{peer}"
-    member_flags = [f"--data-dir={data}", f"--initial-cluster=default={url}", f"--initial-advertise-peer-urls={url}"]
-    program = str(etcd_program(version, "etcdutl"))
-    command = [program, "snapshot", "restore", str(folder / "snapshot.db"), *member_flags]
-    await asyncio.to_thread(subprocess.run, command, check=True, capture_output=True)
-    write_identity(folder / "tls")
-    serve = [f"--listen-client-urls=https://127.0.0.1:{client}", f"--advertise-client-urls=https://127.0.0.1:{client}"]
-    serve += [f"--listen-peer-urls=http://127.0.0.1:{peer}", "--log-level=error", *loopback_tls(str(folder / "tls"))]
-    process = await asyncio.create_subprocess_exec(etcd_program(version), *member_flags, *serve)
-    try:
-        yield Endpoint(address=f"127.0.0.1:{client}", tls=read_tls_identity(folder / "tls"))
-    finally:
-        process.kill()
-        await process.wait()
 
 
 @pytest.mark.parametrize("version", VERSIONS)

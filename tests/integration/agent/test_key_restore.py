@@ -1,11 +1,7 @@
 """The programs `restore-keys` and `usage` against real etcd."""
 
 import asyncio
-import json
-from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -13,76 +9,21 @@ from pydantic import TypeAdapter
 
 from etcd_operator.agent.keyspace import restore, usage
 from etcd_operator.core.etcd.model import Alarm, AlarmKind
-from etcd_operator.core.helper.protocol import (
-    NAME_VARIABLE,
-    REVISION_VARIABLE,
-    STORE_VARIABLE,
-    TASK_VARIABLE,
-    Succeeded,
-)
-from etcd_operator.core.keyspace.protocol import ConfirmedPreview, KeyRestoreTask
+from etcd_operator.core.helper.protocol import REVISION_VARIABLE, TASK_VARIABLE
 from etcd_operator.core.keyspace.selection import Selection
-from etcd_operator.core.keyspace.transactions import TransactionLimits
 from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, UsageTask
-from integration.continuous import Lab, continuous_lab
+from integration.agent.key_restore_pod import Pod, lab, values
+from integration.continuous import Lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION
 from integration.support import until
+
+__all__ = ["lab"]  # a fixture
 
 ALL_VERSIONS = pytest.mark.parametrize(
     "lab",
     [NEWEST_ETCD_VERSION, *(pytest.param(version, marks=pytest.mark.slow) for version in ("3.6.16", "3.5.35"))],
     indirect=True,
 )
-
-
-@pytest.fixture
-async def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
-    monkeypatch.setattr(restore, "QUIET_SECONDS", 0)
-    monkeypatch.setattr(restore, "SETTLE_SECONDS", 0)
-    monkeypatch.setattr("etcd_operator.agent.restore.fetch.MIN_FREE_DISK_FRACTION", 0)
-    monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "store")}))
-    async with continuous_lab(tmp_path, monkeypatch, getattr(request, "param", NEWEST_ETCD_VERSION)) as created:
-        yield created
-
-
-@dataclass
-class Pod:
-    lab: Lab
-    task: KeyRestoreTask
-
-    @classmethod
-    async def for_new_backup(cls, lab: Lab, selection: Selection, **fields: Any) -> "Pod":
-        manifest = await lab.back_up()
-        lab.monkeypatch.setenv(NAME_VARIABLE, manifest.name)
-        task = KeyRestoreTask(
-            uid="u",
-            address=lab.etcd.endpoint("m0").address,
-            certificate=lab.certificate(),
-            cluster_id=manifest.cluster_id,
-            lineage=(manifest.cluster_id,),
-            selection=selection,
-            quota_bytes=2**31,
-            limits=TransactionLimits(),
-        )
-        return cls(lab, replace(task, **fields))
-
-    async def run(self, preview: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Preview, or write what an earlier result has previewed."""
-        task = self.task
-        if preview:
-            fields, expires_at = preview["preview"], datetime.now(UTC) + timedelta(minutes=5)
-            task = replace(
-                task, confirmed=ConfirmedPreview(id=fields["id"], revision=fields["revision"], expires_at=expires_at)
-            )
-        self.lab.monkeypatch.setenv(TASK_VARIABLE, TypeAdapter(KeyRestoreTask).dump_json(task).decode())
-        result = await restore.main(self.lab.folder)
-        assert len(Succeeded(result).to_json().encode()) < 4096
-        return result
-
-
-async def values(lab: Lab) -> dict[bytes, bytes]:
-    _, pairs = await lab.contents()
-    return {key: value for key, value, *_ in pairs}
 
 
 @ALL_VERSIONS

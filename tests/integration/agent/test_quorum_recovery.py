@@ -6,10 +6,8 @@ The tests use the recovery pod's configuration file and program with a real etcd
 import asyncio
 import contextlib
 import itertools
-import os
 import re
 import shutil
-import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -17,15 +15,12 @@ from pathlib import Path
 import pytest
 
 from etcd_operator.agent.datadir.wal import Kind, Log, frame
-from etcd_operator.controllers.cluster.operations.recovery.recovery_pod import recovery_pod
-from etcd_operator.controllers.cluster.resources.records import Recovery
-from etcd_operator.core.etcd.config import recovery_file
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.failures import FailureKind, diagnose_exit
 from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.protobuf import encode_fields
+from integration.agent.helpers import start_recovered_member
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, MemberProcess, local_etcd, until
-from support.builders import NAMES, make_applied
 
 #: Number of acknowledged writes before the first member is killed, and before the others are killed.
 INITIAL_WRITES, TOTAL_WRITES = 100, 300
@@ -53,44 +48,6 @@ class Writers:
                             self._lab.members[name].kill()
 
         await asyncio.gather(*(put(member) for member in [*members] * 4))
-
-
-async def commit(directory: Path) -> None:
-    """Run the recovery pod's init container program on a data directory."""
-    pod = recovery_pod(
-        make_applied(),
-        Recovery(quorum_lost_at="", confirmed_id="loss", member="a-0", phase="ForcingNewCluster", revision=0),
-        "operator:1",
-    )
-    (container,) = pod["spec"]["initContainers"]
-    python, *words, data_dir = container["command"]
-    assert (python, data_dir) == ("python3", NAMES.data_directory("first"))
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, *words, directory, f"--result={directory.parent / 'result'}", env=os.environ
-    )
-    assert await process.wait() == 0
-
-
-async def start_recovered_member(etcd: LocalEtcd, member: MemberProcess, name: str) -> MemberProcess:
-    """Start a single-member cluster on a copy of the member's data."""
-    folder = etcd.folder / name
-    shutil.copytree(member.folder / "i1", folder / "i1")
-    copy = etcd.members[name] = replace(member, name=name, folder=folder, process=None)
-    await commit(folder / "i1")
-    text = recovery_file(
-        name=member.name,
-        data_dir="/var/lib/etcd/i1",
-        version=member.version,
-        peer_url=member.peer_url,
-        client_url=member.client_url,
-        token="lab-i1",
-        options=FAST_ELECTION_OPTIONS,
-    )
-    for port, real in zip((2379, 2380, 2381), member.ports, strict=False):
-        text = text.replace(f".0.1:{port}", f".0.1:{real}").replace(f"0.0.0.0:{port}", f"127.0.0.1:{real}")
-    (folder / "etcd.yaml").write_text(text.replace("/var/lib/etcd", str(folder)))
-    await copy.start()
-    return copy
 
 
 async def read_keys(etcd: LocalEtcd, member: MemberProcess) -> set[bytes]:

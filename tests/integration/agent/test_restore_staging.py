@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import sys
-import urllib.request
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -31,6 +30,7 @@ from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION, minor_number
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
+from integration.agent.helpers import wait_for_startup_probe
 from integration.etcd_processes import VERSIONS, LocalEtcd, etcd_program, free_ports, local_etcd
 from support.builders import NAMES, make_applied
 
@@ -104,18 +104,6 @@ def corrupt_database(folder: Path) -> None:
 def corrupt_wal_entry(folder: Path) -> None:
     (log,) = (folder / "i1/member/wal").glob("*.wal")
     log.write_bytes(log.read_bytes().replace(VALUE, VALUE[::-1]))
-
-
-async def wait_for_startup_probe(command: list[str], path: str) -> None:
-    """Poll `path` on the command's metrics URL until it succeeds, like the sidecar's startup probe."""
-    (url,) = (word.partition("=")[2] for word in command if word.startswith("--listen-metrics-urls="))
-    async with asyncio.timeout(30):
-        while True:
-            try:
-                with await asyncio.to_thread(urllib.request.urlopen, f"{url}{path}", timeout=2):
-                    return
-            except OSError:
-                await asyncio.sleep(0.05)
 
 
 async def enable_auth_and_raise_alarm(etcd: LocalEtcd, name: str) -> None:

@@ -25,8 +25,8 @@ from etcd_operator.core.backup.store_access import store_access, with_import
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.helper.protocol import ImportOptions
 from etcd_operator.core.snapshot.database import read_contents, read_settings
-from integration.agent.test_backup_programs import environment
-from integration.agent.test_backup_programs import run as run_agent
+from integration.agent.backup_harness import environment
+from integration.agent.backup_harness import run as run_agent
 from integration.etcd_processes import NEWEST_ETCD_VERSION, SOURCE_VERSIONS, LocalEtcd, etcd_program, local_etcd
 from support.builders import NAMES, make_applied
 from support.snapshots import ENCODINGS, database, with_checksum

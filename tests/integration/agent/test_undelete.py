@@ -22,7 +22,7 @@ from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.undelete.deletions import DeletionQuery
 from etcd_operator.core.undelete.resources import DECISIONS, is_resource
-from integration.agent.test_key_restore import Pod, lab, values
+from integration.agent.key_restore_pod import Pod, lab, values
 from integration.api_server import ApiServer
 from integration.continuous import Lab
 from localcluster import versions

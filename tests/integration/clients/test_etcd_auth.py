@@ -17,8 +17,7 @@ from etcd_operator.controllers.cluster.observe.identity import IdentityCache
 from etcd_operator.controllers.cluster.resources.stateful_set import STANDALONE_READINESS_PATH
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity
-from integration.agent.test_quorum_recovery import start_recovered_member
-from integration.agent.test_restore_staging import wait_for_startup_probe
+from integration.agent.helpers import start_recovered_member, wait_for_startup_probe
 from integration.etcd_processes import VERSIONS, LocalEtcd, MemberProcess, issue_test_certificate, local_etcd
 
 T = TypeVar("T")

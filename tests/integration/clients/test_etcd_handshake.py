@@ -1,7 +1,6 @@
 """Tests TLS handshakes with a real member: its certificates, the clients it accepts, and cleanup after a rejection."""
 
 import asyncio
-import ssl
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -13,10 +12,10 @@ from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.controllers.cluster.observe.identity import IdentityCache
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.pki.inspection import inspect
 from etcd_operator.core.pki.issuing import generate_ca, issue
-from integration.etcd_processes import VERSIONS, LocalEtcd, issue_test_certificate, local_etcd
+from integration.clients.credentials import context, untrusted_identity
+from integration.etcd_processes import VERSIONS, LocalEtcd, local_etcd
 
 CLIENT_PORT_INDEX, PEER_PORT_INDEX = 3, 1
 
@@ -26,12 +25,6 @@ async def one(tmp_path: Path) -> AsyncIterator[LocalEtcd]:
     async with local_etcd(tmp_path) as etcd:
         await etcd.bootstrap(1)
         yield etcd
-
-
-def untrusted_identity() -> TLSIdentity:
-    ca = generate_ca("somebody else", datetime.now(UTC))
-    leaf = issue_test_certificate(ca, "root", server=False)
-    return TLSIdentity(ca=ca.cert_pem, cert=leaf.cert_pem, key=leaf.key_pem)
 
 
 async def test_handshake_reports_the_certificate_and_whether_the_client_is_trusted(one: LocalEtcd) -> None:
@@ -90,15 +83,6 @@ async def test_rejected_handshake_does_not_break_other_connections_in_the_thread
         writer.write(b"GET /version HTTP/1.1\r\nHost: m0\r\n\r\n")
         assert (await reader.readuntil(b"}")).startswith(b"HTTP/1.1 200")
     writer.close()
-
-
-def context(identity: TLSIdentity, etcd: LocalEtcd) -> ssl.SSLContext:
-    tls_context = ssl.create_default_context(cadata=identity.ca.decode() if identity.ca else None)
-    tls_context.check_hostname = False
-    files = etcd.folder / "identity.pem"
-    files.write_bytes((identity.cert or b"") + b"\n" + (identity.key or b""))
-    tls_context.load_cert_chain(files)
-    return tls_context
 
 
 @pytest.mark.parametrize("version", VERSIONS)

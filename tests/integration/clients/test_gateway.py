@@ -3,7 +3,6 @@
 import ssl
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import aiohttp
@@ -12,8 +11,7 @@ import pytest
 from etcd_operator.clients.etcd.handshake import probe_tls
 from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.etcd.model import TLSIdentity
-from etcd_operator.core.pki.issuing import issue
-from integration.clients.test_etcd_handshake import context, untrusted_identity
+from integration.clients.credentials import client_secret, context, untrusted_identity
 from integration.etcd_processes import FAST_ELECTION_OPTIONS, VERSIONS, LocalEtcd, local_etcd
 
 pytestmark = pytest.mark.parametrize("version", VERSIONS)
@@ -31,19 +29,6 @@ async def etcd(tmp_path: Path, version: str) -> AsyncIterator[LocalEtcd]:
 
 def address(etcd: LocalEtcd, port_index: int) -> str:
     return f"127.0.0.1:{etcd.members['m0'].ports[port_index]}"
-
-
-def client_secret(etcd: LocalEtcd, *, common_name: str) -> dict[str, bytes]:
-    leaf = issue(
-        etcd.client_ca,
-        common_name=common_name,
-        dns_names=["patroni"],
-        now=datetime.now(UTC),
-        lifetime=timedelta(days=1),
-        server=False,
-        client=True,
-    )
-    return {"ca.crt": etcd.client_ca.cert_pem, "tls.crt": leaf.cert_pem, "tls.key": leaf.key_pem}
 
 
 def identity(etcd: LocalEtcd, *, common_name: str) -> TLSIdentity:

@@ -13,7 +13,7 @@ import pytest
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.core.etcd.config import Options
 from etcd_operator.core.etcd.model import Endpoint
-from integration.clients.test_gateway import client_secret
+from integration.clients.credentials import client_secret
 from integration.etcd_processes import LocalEtcd, MemberProcess, free_ports, local_etcd
 from integration.haproxy_process import MAX_TIMER_SECONDS, Ports, RunningProxy, listen_on, running_proxy
 from integration.support import until

@@ -9,12 +9,10 @@ from collections.abc import AsyncIterator, Sequence
 from ipaddress import ip_network
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 import yaml
 
-from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.binding import ApiServerBinding
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import APISERVERBINDINGS
@@ -22,46 +20,21 @@ from etcd_operator.controllers.binding.controller import ApiServerBindingControl
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.observe.destinations import Destinations
 from etcd_operator.controllers.binding.state.observation import ControlPlane
-from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.networks import ALL_NETWORKS, Network
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.controller import Key
 from integration.api_server import ApiServer
+from integration.controllers.helpers import create, encoded, serve, set_status
 from integration.etcd_processes import LocalEtcd, free_ports, local_etcd
 from support.fakes.context import make_context
 
 LOOPBACK = [ip_network("127.0.0.0/8")]
 
 
-async def create(kube: Kube, kind: str, namespace: str, name: str, **fields: Any) -> Manifest:
-    version = {"Deployment": "apps/v1", "EtcdCluster": API_VERSION, "ApiServerBinding": API_VERSION}.get(kind, "v1")
-    metadata = {"name": name, "namespace": namespace, "labels": {"app": name}}
-    return await kube.create({"apiVersion": version, "kind": kind, "metadata": metadata, **fields})
-
-
-async def set_status(kube: Kube, live: Manifest, status: Manifest) -> None:
-    metadata = {key: live["metadata"][key] for key in ("name", "namespace")}
-    await kube.apply_status({"apiVersion": live["apiVersion"], "kind": live["kind"], "metadata": metadata} | status)
-
-
-async def serve(kube: Kube, namespace: str, name: str, port: int, phase: str = "Running", **pod: Any) -> Manifest:
-    """Create a pod that listens on `port`, and return a Service that maps port 2379 to it."""
-    container = {"name": "etcd", "image": "etcd", "ports": [{"name": "client", "containerPort": port}]}
-    live = await create(kube, "Pod", namespace, name, spec={"containers": [container], **pod})
-    status = {"phase": phase, "podIP": "127.0.0.1", "conditions": [{"type": "Ready", "status": "True"}]}
-    await set_status(kube, live, {"status": status})
-    spec = {"selector": {"app": name}, "ports": [{"port": 2379, "targetPort": "client"}]}
-    return await create(kube, "Service", namespace, name, spec=spec)
-
-
 async def resolve(kube: Kube, server: str, namespace: str, networks: Sequence[Network] = ()) -> str | None:
     """Return the address that the operator would dial, or None if it refuses the server."""
     result = await Destinations(kube, domain="cluster.local", networks=networks).resolve([server], namespace)
     return None if result.refused else result.addresses.get(server, "unavailable")
-
-
-def encoded(data: dict[str, bytes]) -> dict[str, str]:
-    return {key: base64.b64encode(value).decode() for key, value in data.items()}
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from etcd_operator.controllers.binding.controller import ApiServerBindingControl
 from etcd_operator.core.kube.names import ACKNOWLEDGE_STRAY_WRITES, Manifest
 from etcd_operator.runtime.controller import Key
 from integration.api_server import ApiServer
-from integration.controllers.test_binding_destinations import create, encoded, serve, set_status
+from integration.controllers.helpers import create, encoded, serve, set_status
 from integration.etcd_processes import LocalEtcd, local_etcd
 from integration.kubectl import Kubectl
 from integration.support import until

@@ -13,7 +13,7 @@ from devtools.project import ROOT
 from etcd_operator.core.kube.names import Manifest
 from localcluster.build import programs
 from localcluster.progress import Progress
-from model.scenarios.product.test_promises import BACKUP, BINDING, CLUSTER, RESTORE, SCHEDULE, start_cluster
+from model.scenarios.product.builders import BACKUP, BINDING, CLUSTER, RESTORE, SCHEDULE, start_cluster
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION
 from support.docs import code_blocks

@@ -1,7 +1,7 @@
 """Tests that the runtime recovers from API errors, broken or expired watches, and API server restarts."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -13,19 +13,14 @@ from etcd_operator.clients.kube.resources import CONFIGMAPS, ETCDCLUSTERS
 from integration.api_server import ApiServer
 from integration.faulty_proxy import Fault, FaultyProxy, random_faults
 from integration.running_operator import Run, RunningOperator, etcd_cluster, has_members, run
+from integration.runtime.helpers import proxy
 from integration.support import until
 
 pytestmark = pytest.mark.merge
 
-__all__ = ["run"]  # a fixture
+__all__ = ["proxy", "run"]  # fixtures
 
 WATCH_COUNT = 8
-
-
-@pytest.fixture
-async def proxy(api_server: ApiServer) -> AsyncIterator[FaultyProxy]:
-    async with FaultyProxy(api_server.url, api_server.tls()) as faulty:
-        yield faulty
 
 
 def exempt_leases(fault: Callable[[web.Request], Fault]) -> Callable[[web.Request], Fault]:

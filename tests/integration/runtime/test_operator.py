@@ -20,26 +20,11 @@ from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.settings import Settings
 from integration.api_server import ApiServer
 from integration.running_operator import Run, etcd_cluster, has_members, run
+from integration.runtime.helpers import OPERATOR_RULES
 from integration.support import MakeUser, until
 from integration.toy_operator import ToyController, config_map
 
 __all__ = ["run"]  # a fixture
-
-OPERATOR_RULES = [
-    {"apiGroups": ["externaletcd.io"], "resources": ["etcdclusters"], "verbs": ["get", "list", "watch"]},
-    {"apiGroups": ["apps"], "resources": ["statefulsets", "deployments"], "verbs": ["list", "watch"]},
-    {"apiGroups": ["batch"], "resources": ["jobs"], "verbs": ["list", "watch"]},
-    {
-        "apiGroups": [""],
-        "resources": ["pods", "persistentvolumeclaims", "services", "secrets"],
-        "verbs": ["list", "watch"],
-    },
-    {"apiGroups": ["policy"], "resources": ["poddisruptionbudgets"], "verbs": ["list", "watch"]},
-    {"apiGroups": ["networking.k8s.io"], "resources": ["networkpolicies"], "verbs": ["list", "watch"]},
-    {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list", "watch", "create", "patch"]},
-    {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]},
-    {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get", "create", "update"]},
-]
 
 
 async def test_changes_to_a_cluster_or_owned_object_trigger_a_reconcile(

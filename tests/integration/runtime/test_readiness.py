@@ -19,8 +19,7 @@ from integration.api_server import ApiServer
 from integration.faulty_proxy import Fault, FaultyProxy
 from integration.operator_process import Start, start
 from integration.running_operator import Run, RunningOperator, etcd_cluster, has_members, run
-from integration.runtime.test_faults import proxy
-from integration.runtime.test_operator import OPERATOR_RULES
+from integration.runtime.helpers import OPERATOR_RULES, proxy
 from integration.support import MakeUser, grant, until
 
 __all__ = ["proxy", "run", "start"]  # fixtures

@@ -1,7 +1,6 @@
 """Tests for the generated CRDs."""
 
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,24 +12,12 @@ from devtools.crd import crd
 from etcd_operator.api.cluster.options import OWNED_OPTIONS
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.resource import CustomResource
+from unit.api.schemas import SCHEMAS, Schema, nodes
 
-Schema = dict[str, Any]
 SAMPLES = generate.ROOT / "deploy" / "samples"
 MANIFEST = crd(EtcdCluster)
 VERSION = MANIFEST["spec"]["versions"][0]
 SCHEMA: Schema = VERSION["schema"]["openAPIV3Schema"]
-
-
-def nodes(schema: Schema, path: str = "") -> Iterator[tuple[str, Schema]]:
-    """Yield the path and schema of every node below the root."""
-    children = {f"{path}.{name}": child for name, child in schema.get("properties", {}).items()}
-    if "items" in schema:
-        children[f"{path}[]"] = schema["items"]
-    if "additionalProperties" in schema:
-        children[f"{path}.*"] = schema["additionalProperties"]
-    for where, child in children.items():
-        yield where, child
-        yield from nodes(child, where)
 
 
 def apply_defaults(value: Any, schema: Schema) -> Any:
@@ -92,9 +79,6 @@ def test_status_has_no_defaults() -> None:
     assert [path for path, node in nodes(SCHEMA["properties"]["status"]) if "default" in node] == []
 
 
-SCHEMAS: dict[str, Schema] = {
-    kind.info.kind: crd(kind)["spec"]["versions"][0]["schema"]["openAPIV3Schema"] for kind in generate.KINDS
-}
 BINDING = SCHEMAS["ApiServerBinding"]
 all_kinds = pytest.mark.parametrize("schema", SCHEMAS.values(), ids=SCHEMAS)
 

@@ -10,7 +10,7 @@ from etcd_operator.api.limits import EXTRA_OPTIONS_LIMIT, POD_TEMPLATE_LIMIT, TO
 from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.kube.conditions import as_json
 from generate import KINDS
-from unit.api.test_crd import SCHEMAS, Schema, nodes
+from unit.api.schemas import SCHEMAS, Schema, nodes
 
 MODELS: dict[str, Any] = {kind.info.kind: kind for kind in KINDS}
 STORE = {"volume": {"claimName": "a"}}

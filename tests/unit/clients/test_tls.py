@@ -23,11 +23,11 @@ from etcd_operator.controllers.binding.observe.control_plane import ControlPlane
 from etcd_operator.core.problem import Problem
 from etcd_operator.runtime.watches.watcher import Watcher
 from support.certificates import ACCEPTED, REJECTED, Case
-from unit.clients.kube.test_kubeconfig import encoded, kubeconfig
-from unit.controllers.binding.test_controller import secret
-from unit.controllers.binding.test_operator_crashes import CrashingKube, CrashPoint, Scenario
-from unit.controllers.binding.test_rules import binding
-from unit.runtime.test_watches import open_watch_session
+from unit.clients.kube.kubeconfigs import encoded, kubeconfig
+from unit.controllers.binding.builders import binding
+from unit.controllers.binding.fakes import secret
+from unit.controllers.binding.kubeadm_world import CrashingKube, CrashPoint, Scenario
+from unit.runtime.watch_session import open_watch_session
 
 CAUSES = {
     "expired": "certificate has expired",

@@ -22,10 +22,10 @@ from support.encryption import (
     identity_secret,
 )
 from support.helpers import agent_error, agent_result
-from unit.controllers.backup.test_controller import World as BackupWorld
-from unit.controllers.restore.test_controller import BACKUP, COMPLETE, STORE
-from unit.controllers.restore.test_controller import World as RestoreWorld
-from unit.controllers.schedule.test_controller import World as ScheduleWorld
+from unit.controllers.backup.world import World as BackupWorld
+from unit.controllers.restore.world import BACKUP, COMPLETE, STORE
+from unit.controllers.restore.world import World as RestoreWorld
+from unit.controllers.schedule.world import World as ScheduleWorld
 
 KEYS = {"identityRef": {"name": "age-keys"}}
 ENCRYPTION = {"recipients": [RECIPIENT, OTHER_RECIPIENT]}

@@ -28,9 +28,9 @@ from etcd_operator.core.kube.views import MAX_STATUS_MESSAGE_CHARS, KubeObject, 
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.timetable import Timetable
 from etcd_operator.runtime.logs import MAX_FIELD_CHARS, truncate_fields
-from unit.controllers.binding.test_operator_crashes import NODES, TARGET, CrashingKube, CrashPoint, Scenario
-from unit.controllers.binding.test_rules import binding
-from unit.controllers.cluster.test_proxy_drain import HEADER, UP, csv
+from unit.controllers.binding.builders import binding
+from unit.controllers.binding.kubeadm_world import NODES, TARGET, CrashingKube, CrashPoint, Scenario
+from unit.controllers.cluster.proxy_stats import HEADER, UP, csv
 
 # HAProxy
 

@@ -6,7 +6,6 @@ import threading
 import time
 from datetime import timedelta
 from pathlib import Path
-from typing import cast
 
 import aiohttp
 import kopf
@@ -14,34 +13,17 @@ import pytest
 from aiohttp import test_utils, web
 
 from etcd_operator.clients.kube.cache import WatchCache
-from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import SECRETS
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, CLUSTER_LABEL
 from etcd_operator.core.pki.issuing import issue
 from etcd_operator.runtime.controller import Key
 from etcd_operator.runtime.watches import workarounds
-from etcd_operator.runtime.watches.feed import Feed
 from etcd_operator.runtime.watches.watcher import Watcher
-from etcd_operator.runtime.watches.workarounds import Activity, ListRecorder, WatchError, open_session
-from unit.clients.kube.test_kubeconfig import CA, CLUSTER, NOW, OTHER, encoded, kubeconfig
+from etcd_operator.runtime.watches.workarounds import Activity, WatchError
+from unit.clients.kube.kubeconfigs import CA, CLUSTER, NOW, OTHER, encoded, kubeconfig
+from unit.runtime.watch_session import NO_API, new_feed, open_watch_session
 
 A = Key("EtcdCluster", "ns", "a")
-NO_API = cast(Kube, None)
-
-
-def new_feed(namespaces: tuple[str, ...], keys: list[Key]) -> Feed:
-    return Feed(
-        WatchCache(NO_API),
-        namespaces,
-        call_soon=asyncio.get_running_loop().call_soon,
-        on_change=keys.append,
-        on_list=lambda: None,
-        on_status=lambda scope, status: None,
-    )
-
-
-async def open_watch_session() -> kopf.AiohttpSession:
-    return await open_session(Activity(), ListRecorder((), new_feed((), [])), lambda verb, code: None)
 
 
 async def keys_of(labels: dict[str, str], namespaces: tuple[str, ...]) -> list[Key]:

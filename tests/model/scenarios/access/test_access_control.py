@@ -1,9 +1,8 @@
 """etcd's users and roles follow the spec and the bindings, also if the operator crashes between any two writes."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -12,22 +11,35 @@ from etcd_operator.controllers.cluster.resources.config_map import etcd_options
 from etcd_operator.controllers.cluster.status.expected_outages import MEMBER_STARTUP_GRACE_PERIOD
 from etcd_operator.core.etcd.auth import Access, Action, AuthChange, Permission, role_of
 from etcd_operator.core.etcd.errors import error_from
-from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, SERVING_LABEL, Manifest
+from etcd_operator.core.kube.names import RESTART, ROTATE_CLIENT, Manifest
 from etcd_operator.core.pki.inspection import inspect, signed_by
 from etcd_operator.runtime.controller import Key
-from model.scenarios.access.test_auth import commit, fail
+from model.scenarios.access.tenants import (
+    BATCH,
+    TENANTS,
+    WEB,
+    add_foreign_user,
+    allows,
+    applied,
+    apply,
+    assert_closed_unless,
+    by_hand,
+    commit,
+    crash_after_each_write,
+    fail,
+    processes,
+    states,
+    status,
+)
 from model.scenarios.builders import condition, fault_at_any_write, run, run_until
 from model.scenarios.builders_access import NAMES, bind, client, controlled
 from model.scenarios.builders_restore import restore_state
 from model.simulator.applied import Applied
 from model.simulator.etcd import Process
 from model.simulator.operator import Fault
-from model.simulator.users import log_entry
 from model.simulator.world import World
 from support.manifests import secret_data
 
-WEB, BATCH = client("web"), client("batch")
-TENANTS = ["red", "blue"]
 NO_COMPACTION = {"autoCompaction": {"mode": "Disabled"}}
 
 
@@ -36,70 +48,6 @@ def world() -> Iterator[World]:
     created = World()
     yield created
     created.close()
-
-
-def apply(world: World, *clients: Manifest, **fields: Any) -> None:
-    world.apply(controlled(*clients, **fields))
-    world.settle()
-
-
-def applied(world: World) -> Applied:
-    (leader,) = world.etcd.leaders.values()
-    return leader.data.applied
-
-
-def allows(world: World, user: str, key: str, *, write: bool = False) -> bool:
-    return not applied(world).auth_enabled or applied(world).users.allows(user, key, write=write)
-
-
-def status(world: World) -> Manifest:
-    assert world.cluster is not None
-    return dict(world.cluster["status"].get("accessControl") or {})
-
-
-def states(world: World) -> dict[str, str]:
-    return {user.get("binding", user["name"]): user["state"] for user in status(world).get("users", ())}
-
-
-def processes(world: World) -> set[Process]:
-    return set(world.etcd.processes.values())
-
-
-def by_hand(world: World, *changes: AuthChange) -> None:
-    for change in changes:
-        commit(world, log_entry(change))
-
-
-def add_foreign_user(world: World, name: str) -> None:
-    by_hand(
-        world,
-        AuthChange(Action.ADD_ROLE, role=name),
-        AuthChange(Action.GRANT_PERMISSION, role=name, permission=Permission.for_prefix("/own/", Access.READ)),
-        AuthChange(Action.ADD_USER, name),
-        AuthChange(Action.GRANT_ROLE, name, name),
-    )
-
-
-def crash_after_each_write(world: World, check: Callable[[], None] = lambda: None) -> None:
-    idle = 0
-    for _ in range(400):
-        idle = 0 if world.reconcile({1: "crash after"}) else idle + 1
-        check()
-        world.tick()
-        check()
-        if idle == 4 and condition(world, "Ready")["status"] == "True":
-            return
-        idle %= 4
-    raise AssertionError(condition(world, "Ready"))
-
-
-def assert_closed_unless(world: World, is_correct: Callable[[Applied], bool]) -> None:
-    """Assert that neither a Service nor the NetworkPolicy lets clients reach a member with the wrong users."""
-    for name, process in world.etcd.processes.items():
-        pod, policy = world.store.get("Pod", name), world.store.get("NetworkPolicy", "a-members")
-        if pod is not None and not is_correct(process.data.applied):
-            assert pod["metadata"]["labels"][SERVING_LABEL] == "false"
-            assert policy is None or all(rule.get("from") for rule in policy["spec"]["ingress"])
 
 
 def test_new_cluster_admits_clients_only_with_authentication_and_never_restarts(world: World) -> None:

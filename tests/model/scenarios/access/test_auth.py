@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.core.etcd.errors import EtcdError, error_from
+from etcd_operator.core.etcd.errors import error_from
+from model.scenarios.access.tenants import commit, fail
 from model.scenarios.builders import run_until, spec
 from model.scenarios.builders_restore import assert_restore_result, writes_in_backup
-from model.simulator.etcd_client import ModelClient
 from model.simulator.world import World
 
 DENIED = error_from("PERMISSION_DENIED", "etcdserver: permission denied")
@@ -29,11 +29,6 @@ def start(world: World, *, auth: bool = False, **fields: Any) -> None:
     world.operator.events.clear()
 
 
-def commit(world: World, entry: str) -> None:
-    (leader,) = world.etcd.leaders.values()
-    assert world.etcd.append(leader, entry)
-
-
 def run(world: World, rounds: int, *, seconds: float = 1.0) -> list[str]:
     """Reconcile at the given interval, and return the operator's writes."""
     writes = []
@@ -50,13 +45,6 @@ def condition(world: World, type_: str) -> dict[str, str]:
 
 def count_events(world: World, reason: str) -> int:
     return sum(f" {reason}: " in event for event in world.operator.events)
-
-
-def fail(monkeypatch: pytest.MonkeyPatch, method: str, error: EtcdError) -> None:
-    async def raise_error(*_: object, **__: object) -> None:
-        raise error
-
-    monkeypatch.setattr(ModelClient, method, raise_error)
 
 
 def lose_volume(world: World) -> None:

@@ -11,52 +11,23 @@ from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.controllers.cluster.status.events import events_for_status_change
-from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import FORCE_CA_ROTATION, object_labels
 from etcd_operator.core.pki.inspection import split_bundle
 from etcd_operator.core.pki.issuing import generate_ca
+from model.scenarios.access.certificates import GRACE, TrustChecker, request_rotation
 from model.simulator.etcd import Process
 from model.simulator.tls import is_trusted
 from model.simulator.world import World
 from support.manifests import secret_data
 
-GRACE = 5.0
 #: A lower bound for a rotation with three members.
 MIN_ROTATION_WRITES = 15
 SECRETS = {"peer": ("a-peer",), "client": ("a-server", "a-client")}
 
 
-class TrustChecker:
-    """A client that reloads its Secret as late as allowed, and asserts that all handshakes would succeed."""
-
-    def __init__(self, world: World, secret: str = "a-client") -> None:
-        self.world = world
-        self.secret = secret
-        self.read_at = world.now
-        self.identity = self._read()
-
-    def _read(self) -> TLSIdentity:
-        data = secret_data(self.world.store.get("Secret", self.secret))
-        return TLSIdentity(ca=data["ca.crt"], cert=data["tls.crt"], key=data["tls.key"])
-
-    def check(self) -> None:
-        if (self.world.now - self.read_at).total_seconds() >= GRACE - 1:
-            self.identity, self.read_at = self._read(), self.world.now
-        processes = list(self.world.etcd.processes.values())
-        for one in processes:
-            assert is_trusted(one.shows_clients, self.identity.ca), f"the client refuses {one.name}"
-            assert is_trusted(self.identity.cert or b"", one.trusts_clients_of), f"{one.name} refuses the client"
-            for other in processes:
-                assert is_trusted(one.shows_peers, other.trusts_peers_of), f"{other.name} refuses {one.name}"
-
-
 def spec(members: int = 3, **tls: str) -> EtcdClusterSpec:
     client = {"rotationGracePeriod": f"{GRACE:.0f}s"}
     return EtcdClusterSpec.model_validate({"members": members, "tls": {"client": client, **tls}})
-
-
-def request_rotation(world: World, side: str, value: str = "now") -> None:
-    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {f"externaletcd.io/rotate-{side}-ca": value}}})
 
 
 def ca_certificate(world: World, side: str) -> bytes:

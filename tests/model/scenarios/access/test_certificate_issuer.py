@@ -10,23 +10,30 @@ import pytest
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Unavailable
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.pki.inspection import CertInfo, inspect, signed_by
+from etcd_operator.core.pki.inspection import inspect, signed_by
 from etcd_operator.core.pki.issuing import generate_ca
-from model.scenarios.access.test_ca_rotation import TrustChecker, request_rotation
+from model.scenarios.access.certificates import (
+    EXPIRED,
+    MANAGED,
+    RENEWAL_DUE,
+    TrustChecker,
+    certificate,
+    data,
+    phase,
+    request_rotation,
+    root,
+)
 from model.scenarios.builders import condition, run
 from model.simulator.issuer import Issuer, IssuerWorld
 from model.simulator.operator import Fault
 from support.fakes.issuers import Hierarchy, hierarchy
-from support.manifests import secret_data
 
 CORP = {"mode": "Issuer", "issuerRef": {"name": "corp"}}
 OTHER = {"mode": "Issuer", "issuerRef": {"name": "other", "kind": "ClusterIssuer"}}
-MANAGED = {"mode": "Managed"}
 CLIENT_SIDE = ("a-server", "a-client", "a-client-app")
 LEAVES = ("a-peer", *CLIENT_SIDE)
 #: Each side has a probe and one for the operator. The server certificate is issued again for the Service's address.
 INITIAL_CERTIFICATES = len(LEAVES) + 5
-RENEWAL_DUE, EXPIRED = timedelta(days=61), timedelta(days=91)
 
 
 def spec(peer: Manifest = CORP, client: Manifest = CORP, **fields: Any) -> EtcdClusterSpec:
@@ -48,20 +55,8 @@ def world(empty: IssuerWorld) -> IssuerWorld:
     return empty
 
 
-def data(world: IssuerWorld, name: str) -> dict[str, bytes]:
-    return secret_data(world.store.get("Secret", name))
-
-
-def certificate(world: IssuerWorld, name: str) -> CertInfo:
-    return inspect(data(world, name)["tls.crt"])
-
-
 def pod_uids(world: IssuerWorld) -> set[str]:
     return {pod["metadata"]["uid"] for pod in world.store.all("Pod")}
-
-
-def phase(world: IssuerWorld) -> str:
-    return str((world.cluster or {}).get("status", {}).get("phase"))
 
 
 def converge(
@@ -94,10 +89,6 @@ def assert_reported(world: IssuerWorld, text: str) -> None:
     degraded = condition(world, "Degraded")
     assert (degraded["status"], degraded["reason"]) == ("True", "CertificateNotIssued"), degraded
     assert text in degraded["message"]
-
-
-def root(world: IssuerWorld, issuer: str = "corp") -> bytes:
-    return world.issuers[issuer].ca.root.cert_pem
 
 
 def test_new_cluster_gets_all_certificates_from_the_issuer(world: IssuerWorld) -> None:

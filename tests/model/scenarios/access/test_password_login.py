@@ -15,17 +15,17 @@ from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, LOGIN_DIGEST, ROTATE_CLIENT, Manifest, proxy_selector
 from etcd_operator.core.pki.inspection import inspect, signed_by
 from etcd_operator.core.pki.issuing import public_key
-from model.scenarios.access.test_access_control import (
+from model.scenarios.access.tenants import (
     add_foreign_user,
     allows,
     applied,
     assert_closed_unless,
     by_hand,
+    commit,
     crash_after_each_write,
     processes,
     states,
 )
-from model.scenarios.access.test_auth import commit
 from model.scenarios.builders import condition, run, run_until, spec
 from model.scenarios.builders_access import client
 from model.simulator.users import UNUSABLE_PASSWORD

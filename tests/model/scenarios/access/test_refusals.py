@@ -9,7 +9,7 @@ from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.etcd.errors import error_from
 from etcd_operator.core.kube.names import ACCEPTS_CLIENTS, Manifest
-from model.scenarios.access.test_access_control import (
+from model.scenarios.access.tenants import (
     TENANTS,
     WEB,
     add_foreign_user,
@@ -17,11 +17,12 @@ from model.scenarios.access.test_access_control import (
     applied,
     apply,
     by_hand,
+    commit,
     crash_after_each_write,
+    fail,
     states,
     status,
 )
-from model.scenarios.access.test_auth import commit, fail
 from model.scenarios.builders import condition, run, run_until
 from model.scenarios.builders_access import NAMES, bind, client, controlled
 from model.simulator.issuer import IssuerWorld

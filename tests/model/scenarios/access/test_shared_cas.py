@@ -14,7 +14,7 @@ from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import key_matches, signed_by
 from etcd_operator.core.pki.issuing import generate_ca
-from model.scenarios.access.test_certificate_issuer import MANAGED, RENEWAL_DUE, certificate, data, phase, root
+from model.scenarios.access.certificates import MANAGED, RENEWAL_DUE, certificate, data, phase, root
 from model.scenarios.builders import condition
 from model.simulator.issuer import Issuer, IssuerWorld
 from model.simulator.operator import StoreKube

@@ -8,7 +8,7 @@ import pytest
 from etcd_operator.core.helper.pod import Purpose, purpose_labels
 from etcd_operator.core.kube.names import CLIENT_OF, DEFRAGMENT, Manifest
 from model.scenarios.builders import condition, run, run_until, spec
-from model.scenarios.cluster.test_polling import CHECK_SECONDS, Scheduler
+from model.scenarios.cluster.helpers import CHECK_SECONDS, Scheduler
 from model.simulator.world import World
 
 GI = 2**30

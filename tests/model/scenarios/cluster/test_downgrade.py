@@ -7,29 +7,12 @@ import pytest
 from etcd_operator.core.etcd.options import minor
 from etcd_operator.core.kube.names import ETCD_VERSION
 from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
+from model.scenarios.cluster.helpers import members_on, request_downgrade, run_until_downgraded
 from model.simulator.sweep import is_swept, run_in_copy
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations
 
 PAIRS = [("3.7.3", "3.6.16"), pytest.param("3.6.16", "3.5.35", marks=pytest.mark.slow)]
-
-
-def request_downgrade(world: World, version: str, members: int = 3) -> None:
-    world.apply(spec(members, version=version, allowDowngradeTo=minor(version)))
-
-
-def members_on(world: World, version: str) -> list[str]:
-    return [name for name, process in world.etcd.processes.items() if process.version == version]
-
-
-def run_until_downgraded(world: World, version: str, *, members: int) -> None:
-    """Run until etcd has migrated all storage and this many members run the version."""
-
-    def is_reached() -> bool:
-        is_migrated = all("{}.{}".format(*data.storage) == minor(version) for data in world.data())
-        return is_migrated and len(members_on(world, version)) >= members
-
-    run_until(world, is_reached)
 
 
 def recorded_versions(world: World) -> set[str]:

@@ -8,8 +8,9 @@ import pytest
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.core.kube.names import Manifest
 from model.scenarios.builders import fault_at_any_write, member_ids
+from model.scenarios.cluster.helpers import node_of
 from model.simulator.operator import Fault
-from model.simulator.world import CLAIM, World
+from model.simulator.world import World
 
 SPEC = {
     "members": 3,
@@ -25,12 +26,6 @@ def world() -> Iterator[World]:
     created.settle()
     yield created
     created.close()
-
-
-def node_of(world: World, pod: str) -> str:
-    claim = world.store.get(CLAIM, f"data-{pod}")
-    assert claim is not None
-    return world.kubernetes.node_of_volume(claim["spec"]["volumeName"])
 
 
 def run_seconds(world: World, seconds: int) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from etcd_operator.core.kube.names import CLUSTER_ID, DIRECTORY_ID_ANNOTATION, MEMBER_STATE, Manifest
 from model.scenarios.builders import MEMORY, request_larger_volumes, run_until, spec
+from model.scenarios.cluster.helpers import count_directories
 from model.simulator import kubernetes
 from model.simulator.store import Propagation
 from model.simulator.world import CLAIM, World
@@ -22,10 +23,6 @@ def world() -> Iterator[World]:
 
 def is_recorded(world: World) -> bool:
     return bool(((world.cluster or {}).get("status") or {}).get("bootstrap"))
-
-
-def count_directories(world: World) -> int:
-    return sum(len(volume.directories) for volume in world.kubernetes.nodes.volumes.values())
 
 
 @pytest.mark.parametrize("members", [1, 3])

@@ -11,8 +11,7 @@ import pytest
 
 from etcd_operator.core.kube.names import MEMBER_STATE, RESTART
 from model.scenarios.builders import MEMORY, fault_at_any_write, request_larger_volumes, spec, steady_cluster
-from model.scenarios.cluster.test_downgrade import request_downgrade, run_until_downgraded
-from model.scenarios.cluster.test_lifecycle import count_directories
+from model.scenarios.cluster.helpers import count_directories, request_downgrade, run_until_downgraded
 from model.simulator.operator import Fault
 from model.simulator.world import CLAIM, World
 from support.manifests import annotations

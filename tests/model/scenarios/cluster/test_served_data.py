@@ -13,7 +13,7 @@ from etcd_operator.core.kube.names import GIVE_UP_PREVIOUS_DATA, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.settings import Settings
 from model.scenarios.builders import condition, run, run_until, spec, steady_cluster
-from model.scenarios.restore.test_new_cluster import from_backup
+from model.scenarios.restore.manifests import from_backup
 from model.simulator.operator import StoreKube
 from model.simulator.world import World
 

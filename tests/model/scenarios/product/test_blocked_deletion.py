@@ -2,7 +2,7 @@
 
 import pytest
 
-from model.scenarios.product.test_promises import DELETE_VOLUMES, start_api_server, start_cluster
+from model.scenarios.product.builders import DELETE_VOLUMES, start_api_server, start_cluster
 from model.simulator.product.simulation import Simulation
 
 CLUSTER, BINDING = ("EtcdCluster", "a"), ("ApiServerBinding", "red")

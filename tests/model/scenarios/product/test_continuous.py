@@ -1,7 +1,6 @@
 """Continuous backup and point-in-time recovery, together with the other operations."""
 
 from datetime import datetime, timedelta
-from typing import Any
 
 import pytest
 
@@ -11,15 +10,22 @@ from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.kube.names import PURPOSE_LABEL, ROTATE_CLIENT, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import KubeObject
+from model.scenarios.product.continuous_backup import (
+    FROM_SCHEDULE,
+    FROM_STORE,
+    LATEST,
+    RESTORE,
+    SCHEDULE,
+    keys,
+    record,
+    restore,
+    wait_until_recording,
+    windows,
+)
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
 from model.simulator.product.operations import NEWER, OLDER
 from model.simulator.product.simulation import Simulation
-from model.simulator.product.user import STORE
 from support.encryption import RECIPIENT
-
-SCHEDULE, RESTORE = ("EtcdBackupSchedule", "a-auto"), ("EtcdRestore", "a-back")
-FROM_SCHEDULE, FROM_STORE = {"scheduleRef": {"name": "a-auto"}}, {"store": STORE}
-LATEST: Manifest = {}
 
 
 @pytest.fixture(autouse=True)
@@ -34,29 +40,8 @@ def cluster(world: Simulation, request: pytest.FixtureRequest) -> None:
         world.user.fill("a", 100)
 
 
-def record(world: Simulation, keep_last: int = 2, **fields: Any) -> None:
-    world.user.schedule("a", keep_last, continuous={"enabled": True}, **fields)
-    wait_until_recording(world)
-
-
-def wait_until_recording(world: Simulation) -> None:
-    world.run(15, seconds=3)
-    assert world.is_ready(*SCHEDULE), world.describe()
-    assert "end" not in windows(world)[-1]
-
-
-def windows(world: Simulation) -> list[Manifest]:
-    return list(world.status(*SCHEDULE).get("restoreWindows", ()))
-
-
 def reason(world: Simulation, kind: str, name: str) -> str:
     return KubeObject(world.store.get(kind, name) or {}).condition("Ready").reason
-
-
-def keys(world: Simulation) -> frozenset[str]:
-    leader = world.leader("a")
-    assert leader is not None
-    return frozenset(leader.data.keys)
 
 
 def revision(world: Simulation) -> int:
@@ -76,12 +61,6 @@ def pass_a_moment(world: Simulation) -> tuple[Manifest, frozenset[str]]:
     world.applications.clear()
     assert keys(world) > expected
     return target, expected
-
-
-def restore(world: Simulation, target: Manifest, source: Manifest = FROM_SCHEDULE, name: str = "a-back") -> str:
-    world.user.restore(name, {**source, **target})
-    world.settle()
-    return world.phase("EtcdRestore", name)
 
 
 def lose_cluster(world: Simulation) -> None:

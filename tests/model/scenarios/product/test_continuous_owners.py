@@ -5,8 +5,8 @@ import pytest
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.etcd.auth import OWNER_ROLE_PREFIX
 from etcd_operator.core.kube.timestamps import timestamp
-from model.scenarios.product.test_continuous import FROM_STORE, LATEST, keys, record, restore
-from model.scenarios.product.test_promises import BINDING, CLUSTER, start_api_server
+from model.scenarios.product.builders import BINDING, CLUSTER, start_api_server
+from model.scenarios.product.continuous_backup import FROM_STORE, LATEST, keys, record, restore
 from model.simulator.product.simulation import Simulation
 
 PREFIX = "/shared"

@@ -3,7 +3,7 @@
 import pytest
 
 from etcd_operator.core.kube.names import ROTATE_CLIENT
-from model.scenarios.product.test_promises import BINDING, CLUSTER, start_api_server, start_cluster
+from model.scenarios.product.builders import BINDING, CLUSTER, start_api_server, start_cluster
 from model.simulator.operator import InjectedBugError
 from model.simulator.product.simulation import Simulation
 

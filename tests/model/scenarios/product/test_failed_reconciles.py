@@ -1,6 +1,6 @@
 """An object that waits for an EtcdCluster shows that the operator cannot reconcile that cluster."""
 
-from model.scenarios.product.test_promises import CLUSTER, RESTORE, start_cluster
+from model.scenarios.product.builders import CLUSTER, RESTORE, start_cluster
 from model.simulator.product.simulation import Simulation
 
 

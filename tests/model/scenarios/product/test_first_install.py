@@ -7,7 +7,7 @@ import pytest
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.views import KubeObject
-from model.scenarios.product.test_promises import start_api_server
+from model.scenarios.product.builders import start_api_server
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import STORE
 

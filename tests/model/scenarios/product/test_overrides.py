@@ -7,7 +7,7 @@ import pytest
 
 from etcd_operator.core.kube.names import ROTATE_CLIENT, Manifest
 from etcd_operator.core.kube.views import KubeObject
-from model.scenarios.product.test_promises import BINDING, CLUSTER, start_api_server, start_cluster
+from model.scenarios.product.builders import BINDING, CLUSTER, start_api_server, start_cluster
 from model.simulator.issuer import Issuer
 from model.simulator.product.api_servers import FOREIGN_ETCD
 from model.simulator.product.simulation import Simulation

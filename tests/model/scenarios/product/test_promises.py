@@ -1,39 +1,28 @@
 """Short histories in which several kinds interact. The simulation checks the promises in every step."""
 
 from datetime import timedelta
-from typing import Any
 
 import pytest
 
 from etcd_operator.core.kube.names import ROTATE_CLIENT, Manifest
 from etcd_operator.runtime.controller import Key
+from model.scenarios.product.builders import (
+    BACKUP,
+    BINDING,
+    CLUSTER,
+    DELETE_VOLUMES,
+    RESTORE,
+    SCHEDULE,
+    start_api_server,
+    start_cluster,
+)
 from model.simulator.product.promises import PUBLIC_PREFIX, READER
 from model.simulator.product.simulation import Simulation
 from model.simulator.product.user import MIGRATION, ClientCA
 from model.simulator.store import Propagation
 from support.manifests import secret_data
 
-CLUSTER, BINDING, BACKUP, RESTORE = "EtcdCluster", "ApiServerBinding", "EtcdBackup", "EtcdRestore"
-SCHEDULE = "EtcdBackupSchedule"
-DELETE_VOLUMES = {"deletionPolicy": "Delete"}
 ACCESS_CONTROL = {"enabled": True}
-
-
-def start_cluster(world: Simulation, client_ca: ClientCA = "Disabled", **fields: Any) -> None:
-    """Create the cluster `a` with an application that writes."""
-    world.user.create_cluster("a", client_ca, **fields)
-    world.applications.add("a")
-    world.settle()
-    assert world.ledger.of_cluster["a"]
-
-
-def start_api_server(world: Simulation, tenant: str = "red", **fields: Any) -> None:
-    world.user.sync_api_server(tenant)
-    world.user.bind(tenant, "a", **fields)
-    world.run_until(lambda: world.is_ready(BINDING, tenant))
-    world.settle()
-    assert world.phase(BINDING, tenant) == "Bound", world.describe()
-    assert world.ledger.of_tenant[tenant]
 
 
 def fenced_migration(world: Simulation) -> None:

@@ -7,8 +7,8 @@ import pytest
 from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
 from model.scenarios.builders import condition
 from model.scenarios.builders_restore import cluster_with_backup, spec, writes_in_backup
-from model.scenarios.restore.test_consent import assert_never_runs, reason, reconcile_restores, status
-from model.scenarios.restore.test_recreated_objects import delete_all_but_volumes, restore_manifest
+from model.scenarios.restore.manifests import delete_all_but_volumes, restore_manifest
+from model.scenarios.restore.outages import assert_never_runs, reason, reconcile_restores, status
 from model.simulator.world import World
 from support.manifests import annotations
 

@@ -16,12 +16,9 @@ from model.scenarios.builders_restore import (
     spec,
     writes_in_backup,
 )
+from model.scenarios.restore.manifests import from_backup
 from model.simulator.operator import KEY, Fault
 from model.simulator.world import World
-
-
-def from_backup(name: str) -> dict[str, object]:
-    return {"from": {"store": {"s3": {"bucket": "b"}}, "name": name}}
 
 
 @pytest.mark.parametrize("fault", ["crash after", "fail before"])

@@ -7,7 +7,7 @@ import pytest
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from model.scenarios.builders import TLS_OFF, condition, run_until
-from model.scenarios.cluster.test_healing import node_of
+from model.scenarios.cluster.helpers import node_of
 from model.simulator.advice import advised_recovery
 from model.simulator.world import World
 

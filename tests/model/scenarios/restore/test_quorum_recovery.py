@@ -9,40 +9,13 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.backup.revision_bump import MIN_GAP_REVISIONS
 from model.scenarios.builders import TLS_OFF, run, run_until
-from model.scenarios.cluster.test_healing import node_of
+from model.scenarios.cluster.helpers import node_of
+from model.scenarios.restore.quorum_loss import cluster_without_quorum, lose_nodes, lose_volumes, request_recovery, spec
 from model.simulator.etcd import Data
 from model.simulator.operator import Fault
 from model.simulator.world import World
 
 FAULTS: tuple[Fault, ...] = ("crash after", "fail before", "fail after", "between")
-
-
-def spec(**recovery: object) -> EtcdClusterSpec:
-    return EtcdClusterSpec.model_validate({"members": 3, "tls": TLS_OFF, "recovery": recovery})
-
-
-def lose_volumes(world: World) -> None:
-    """Two of three volumes are deleted at once."""
-    world.lose_claim("a-0")
-    world.lose_claim("a-1")
-
-
-def lose_nodes(world: World) -> None:
-    """Make two of three members unschedulable. Their volumes and Raft state remain."""
-    world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
-    world.delete("Pod", "a-0")
-    world.delete("Pod", "a-1")
-
-
-def cluster_without_quorum(lose: Callable[[World], None]) -> World:
-    """Return a cluster whose status reports a lost quorum."""
-    world = World()
-    world.apply(spec())
-    world.settle()
-    assert world.acknowledged
-    lose(world)
-    run_until(world, lambda: "quorumLost" in (world.cluster or {})["status"])
-    return world
 
 
 def rewind_commit_index(world: World) -> set[str]:
@@ -62,10 +35,6 @@ def assert_all_members_have(world: World, writes: set[str]) -> None:
     assert len(world.etcd.processes) == 3
     for process in world.etcd.processes.values():
         assert process.data.entries >= writes
-
-
-def request_recovery(world: World) -> None:
-    world.apply(spec(**world.recovery_request("a-2", accept_data_loss=True)))
 
 
 @pytest.mark.parametrize("lose", [lose_volumes, lose_nodes])

@@ -1,23 +1,24 @@
 """Recreating objects from an export or from their original manifests does not repeat a one-shot request."""
 
-import asyncio
 import copy
 from collections.abc import Iterator
-from types import SimpleNamespace
-from typing import Any, cast
 
 import pytest
 
-from etcd_operator.clients.kube.events import EventRecorder
-from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.core.kube import names as n
-from etcd_operator.runtime.controller import Key
 from model.scenarios.builders import run_until
 from model.scenarios.builders_restore import cluster_with_backup, spec
-from model.scenarios.restore import test_quorum_recovery as recovery
-from model.simulator.operator import StoreKube
+from model.scenarios.restore import quorum_loss as recovery
+from model.scenarios.restore.manifests import (
+    create,
+    delete_all_but_volumes,
+    delete_restores,
+    reconcile_restores,
+    restore_manifest,
+    rollback_manifest,
+    settle,
+)
 from model.simulator.world import CLAIM, World
-from support.fakes.context import make_context
 from support.manifests import annotations
 from support.records import record_fields
 
@@ -31,47 +32,6 @@ def world() -> Iterator[World]:
     world.close()
 
 
-def restore_manifest(name: str, backup: str = "old", **fields: Any) -> n.Manifest:
-    source = {"store": {"s3": {"bucket": "b"}}, "name": backup}
-    return {
-        "apiVersion": "externaletcd.io/v1alpha1",
-        "kind": "EtcdRestore",
-        "metadata": {"name": name, "namespace": "ns"},
-        "spec": {"from": source, "safetySnapshot": False, "clusterRef": {"name": "a"}, **fields},
-    }
-
-
-def rollback_manifest(name: str = "undo", before: str = "one", **fields: Any) -> n.Manifest:
-    fields["from"] = {"beforeRestore": before}
-    return restore_manifest(name, **fields)
-
-
-def reconcile_restores(world: World) -> bool:
-    """Run the EtcdRestore controller until it waits, and return whether it wrote anything."""
-    kube = StoreKube(world.store, lambda: None)
-    events = cast(EventRecorder, SimpleNamespace(emit=lambda *_: None))
-    controller = EtcdRestoreController(make_context(kube, events=events, clock=world.operator.context.clock))
-    for restore in world.store.all("EtcdRestore"):
-        for _ in range(4):
-            asyncio.run(controller.reconcile(Key("EtcdRestore", "ns", restore["metadata"]["name"]), changed=True))
-    return bool(kube.writes)
-
-
-def settle(world: World) -> None:
-    reconcile_restores(world)
-    for _ in range(10):
-        world.settle()
-        if not reconcile_restores(world):
-            return
-    raise AssertionError("the restores do not reach a steady state")
-
-
-def create(world: World, *manifests: n.Manifest) -> None:
-    for manifest in manifests:
-        world.store.create(manifest)
-    settle(world)
-
-
 def export(world: World, *kinds: str, keep_owners: bool = False) -> list[n.Manifest]:
     manifests = [copy.deepcopy(manifest) for kind in kinds for manifest in world.store.all(kind)]
     for manifest in manifests:
@@ -79,17 +39,6 @@ def export(world: World, *kinds: str, keep_owners: bool = False) -> list[n.Manif
         if not keep_owners:
             manifest["metadata"].pop("ownerReferences", None)
     return manifests
-
-
-def delete_restores(world: World) -> None:
-    for restore in world.store.all("EtcdRestore"):
-        world.store.remove(restore)
-
-
-def delete_all_but_volumes(world: World) -> None:
-    delete_restores(world)
-    world.delete("EtcdCluster", "a")
-    world.settle()
 
 
 def states(world: World) -> list[str]:

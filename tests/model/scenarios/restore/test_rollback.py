@@ -9,7 +9,14 @@ from etcd_operator.api.cluster.restore import RESTORE_ANNOTATION
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.core.kube.names import Manifest
 from model.scenarios.builders_restore import cluster_with_backup, spec
-from model.scenarios.restore.test_consent import (
+from model.scenarios.restore.manifests import (
+    create,
+    delete_all_but_volumes,
+    delete_restores,
+    restore_manifest,
+    rollback_manifest,
+)
+from model.scenarios.restore.outages import (
     DAY_SECONDS,
     have_outage,
     reason,
@@ -17,13 +24,6 @@ from model.scenarios.restore.test_consent import (
     restore_without_starting,
     run,
     status,
-)
-from model.scenarios.restore.test_recreated_objects import (
-    create,
-    delete_all_but_volumes,
-    delete_restores,
-    restore_manifest,
-    rollback_manifest,
 )
 from model.simulator.world import World
 from support.encryption import RECIPIENT

@@ -9,7 +9,7 @@ from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.views import Pod
 from model.scenarios.builders import condition, run, run_until
 from model.scenarios.builders_restore import cluster_with_backup, directories, run_until_restore_state, spec
-from model.scenarios.restore.test_quorum_recovery import cluster_without_quorum, lose_volumes, request_recovery
+from model.scenarios.restore.quorum_loss import cluster_without_quorum, lose_volumes, request_recovery
 from model.simulator.world import World
 
 

@@ -8,11 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from etcd_operator.agent.__main__ import main
 from etcd_operator.agent.apiserver.node_files import Disk
-from etcd_operator.core.apiserver.task import PKI_FOLDER, SAVED_FOLDER, STATIC_POD_PATH, TASK_FILE, Result, Task
-from etcd_operator.core.helper.protocol import Failed, parse_result
+from etcd_operator.core.apiserver.task import PKI_FOLDER, SAVED_FOLDER, STATIC_POD_PATH, Result
 from support.fakes.node import CERTIFICATE, NEW_FLAGS, OLD_FLAGS, Node, ReadOnlyMount, plan, pod
+from unit.agent.apiserver.helpers import run
 
 
 @pytest.fixture
@@ -20,23 +19,6 @@ def node(tmp_path: Path) -> Node:
     fake_node = Node(folder=tmp_path / "node")
     fake_node.run_with(pod(OLD_FLAGS))
     return fake_node
-
-
-def run(node: Node, task: Task | str, certificate: dict[str, bytes], *more: str) -> tuple[int, Result]:
-    folder, result = node.folder / "plan", node.folder / "result"
-    folder.mkdir()
-    (folder / TASK_FILE).write_text(task if isinstance(task, str) else task.to_json())
-    for name, contents in certificate.items():
-        (folder / name).write_bytes(contents)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("etcd_operator.agent.apiserver.main.NodeFiles", lambda: node.files)
-        patch.setattr("etcd_operator.agent.apiserver.main.ApiServerMonitor", lambda: node.watch)
-        code = main(["configure-apiserver", str(folder), "--result", str(result), *more])
-    report = parse_result(result.read_text())
-    assert report is not None
-    if isinstance(report, Failed):
-        return code, Result(result="Refused", message=report.message)
-    return code, Result.model_validate(report.result)
 
 
 def test_plan_is_applied(node: Node) -> None:

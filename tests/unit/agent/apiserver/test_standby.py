@@ -30,8 +30,8 @@ from support.fakes.node import (
     plan,
     short_pod,
 )
-from unit.agent.apiserver.test_main import run as run_program
-from unit.agent.apiserver.test_switch import only_old, switch
+from unit.agent.apiserver.helpers import only_old, switch
+from unit.agent.apiserver.helpers import run as run_program
 
 FENCE, OTHER_FENCE = fence_id("attempt 1"), fence_id("attempt 2")
 CUTOVER = Cutover(fence_id=hex_id(FENCE), source_cluster_id="50", cluster_uid="uid-1")

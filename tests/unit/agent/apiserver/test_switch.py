@@ -15,7 +15,6 @@ from hypothesis import strategies as st
 from etcd_operator.agent.apiserver.node_files import Disk
 from etcd_operator.agent.apiserver.preflight import EtcdProber, PreflightProbe
 from etcd_operator.agent.apiserver.record import RECORD_PATH, SAVED_MANIFEST_PATH, ReplacementStore
-from etcd_operator.agent.apiserver.switch import Switch
 from etcd_operator.clients.etcd.keyspace import StorageConfig
 from etcd_operator.core.apiserver import static_pod as manifest
 from etcd_operator.core.apiserver.task import PKI_FOLDER, STATIC_POD_PATH, TLS_FILES_BY_FLAG, Result, Task
@@ -36,18 +35,12 @@ from support.fakes.node import (
     read_manifest,
     short_pod,
 )
+from unit.agent.apiserver.helpers import SAME, only_old, switch
 
-SAME = PreflightProbe(target_ids={NEW_SERVERS: "c"}, current_ids={OLD_SERVERS: "c"})
 READY, READY_AS_BEFORE = (
     f"The API server is ready with --etcd-servers={servers}." for servers in (NEW_SERVERS, OLD_SERVERS)
 )
 CA_ANNOTATION = "externaletcd.io/etcd-ca-digest"
-
-
-def switch(node: Node, task: Task | None = None, probe: PreflightProbe = SAME, **overrides: object) -> Result:
-    """Run one switch with `probe` as the preflight result."""
-    options = {"certificate": CERTIFICATE, "prober": lambda desired, current: probe} | overrides
-    return Switch(task=task or plan(), files=node.files, watch=node.watch, **options).run()  # type: ignore[arg-type]
 
 
 @pytest.fixture
@@ -55,10 +48,6 @@ def node(tmp_path: Path) -> Node:
     fake_node = Node(folder=tmp_path)
     fake_node.run_with(pod(OLD_FLAGS))
     return fake_node
-
-
-def only_old(flags: object, ca: bytes | None) -> bool:
-    return isinstance(flags, dict) and flags["etcd-servers"] == OLD_SERVERS
 
 
 # Normal operation

@@ -2,7 +2,6 @@
 
 import asyncio
 import errno
-import hashlib
 import json
 import os
 import re
@@ -38,12 +37,11 @@ from etcd_operator.agent.store.bucket import _create_obstore
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, translate_store_errors
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.settings import BucketSettings
-from etcd_operator.agent.store.stream import Packer
 from etcd_operator.api.store import Store
 from etcd_operator.clients import progress as progress_client
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.progress import fetch_progress
-from etcd_operator.core.backup.metadata import BackupManifest, KeysHash, UnreadableManifestError, manifest_name
+from etcd_operator.core.backup.metadata import BackupManifest, UnreadableManifestError, manifest_name
 from etcd_operator.core.backup.store_access import store_access
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Endpoint, KeyHash, MemberProbe, MemberReport
@@ -57,50 +55,11 @@ from etcd_operator.core.helper.protocol import (
     data_name,
 )
 from support.helpers import agent_error
-
-DATABASE = hashlib.sha256(b"page").digest() * 16 * 300
-SNAPSHOT = DATABASE + hashlib.sha256(DATABASE).digest()
-
-
-async def pieces(*content: bytes) -> AsyncIterator[bytes]:
-    for item in content:
-        yield item
+from unit.agent.backup.helpers import SNAPSHOT, store_backup
 
 
 def files(folder: Path) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in folder.iterdir() if path.is_file()}
-
-
-async def store_backup(folder: Path, snapshot: bytes = SNAPSHOT, **differs: Any) -> tuple[Folder, BackupManifest]:
-    """Create a store that contains a backup named `nightly`."""
-    store, packer = Folder(folder), Packer()
-    first = packer.pack(snapshot)
-    last, sha256 = packer.finish()
-    await store.write(data_name("nightly", "uid", encrypted=False), pieces(first, last))
-    fields: dict[str, Any] = {
-        "name": "nightly",
-        "backup": "uid",
-        "cluster": "a",
-        "cluster_id": "c1",
-        "member": "a-1",
-        "members": ("a-0", "a-1"),
-        "etcd_version": "3.7.3",
-        "revision": 7,
-        "latest_revision": 8,
-        "compacted_revision": 3,
-        "keys": 5,
-        "confirmed": True,
-        "snapshot_bytes": len(snapshot),
-        "snapshot_sha256": sha256,
-        "stored_bytes": packer.size,
-        "stored_sha256": packer.stored_sha256,
-        "started_at": "2026-12-01T12:00:00Z",
-        "completed_at": "2026-12-01T12:00:02Z",
-        "hash": KeysHash(value=1, revision=7, compacted=3),
-    }
-    manifest = BackupManifest(**(fields | differs))
-    await store.put(manifest_name("nightly"), manifest.to_json().encode())
-    return store, manifest
 
 
 async def test_fetch_returns_original_snapshot(tmp_path: Path) -> None:

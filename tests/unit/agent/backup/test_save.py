@@ -1,8 +1,7 @@
 """Tests for saving to a shared store, such as a bucket that schedules in two namespaces use."""
 
 import asyncio
-import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -24,42 +23,7 @@ from etcd_operator.agent.store.bucket import Bucket
 from etcd_operator.agent.store.settings import BucketSettings
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.helper.protocol import NAME_VARIABLE
-
-
-def snapshot(cluster: str) -> bytes:
-    """Build a snapshot in etcd's format."""
-    database = hashlib.sha256(cluster.encode()).digest() * 16 * 20
-    return database + hashlib.sha256(database).digest()
-
-
-class Sources:
-    """Fake etcd clusters. Each sends the start of its snapshot, and the rest after `may_end` is set."""
-
-    def __init__(self) -> None:
-        self.begun: dict[str, asyncio.Event] = {"e1": asyncio.Event(), "e2": asyncio.Event()}
-        self.may_end: dict[str, asyncio.Event] = {"e1": asyncio.Event(), "e2": asyncio.Event()}
-
-    async def find(self, _client: EtcdClient, _members: Any, *, cluster_id: str, **_: Any) -> SnapshotSource:
-        content = snapshot(cluster_id)
-        return SnapshotSource(
-            member="a-0",
-            members=("a-0",),
-            etcd_version="3.7.3",
-            revision=7,
-            latest_revision=7,
-            compacted_revision=0,
-            keys=5,
-            confirmed=True,
-            hash=None,
-            first=content[:512],
-            total=len(content),
-            chunks=self._rest(cluster_id, content),
-        )
-
-    async def _rest(self, cluster_id: str, content: bytes) -> AsyncGenerator[tuple[bytes, int], None]:
-        self.begun[cluster_id].set()
-        await self.may_end[cluster_id].wait()
-        yield content[512:], 0
+from unit.agent.backup.helpers import Sources, snapshot
 
 
 @pytest.fixture

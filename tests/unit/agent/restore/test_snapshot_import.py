@@ -17,7 +17,7 @@ from etcd_operator.core.backup.store_access import StoreAccess, with_import
 from etcd_operator.core.helper.protocol import IMPORT_VARIABLE, NAME_VARIABLE, STORE_VARIABLE, ErrorCode
 from etcd_operator.core.snapshot.space import RESERVE_BYTES
 from support.snapshots import ENCODINGS, database, meta_page, with_checksum
-from unit.agent.backup.test_backups import store_backup
+from unit.agent.backup.helpers import store_backup
 
 MIB = 2**20
 NAME = "snapshot.db"

@@ -33,7 +33,7 @@ from support.encryption import (
     generate_key,
     identity_environment,
 )
-from unit.agent.backup import test_save
+from unit.agent.backup import helpers
 
 AGE_CHUNK_BYTES = 64 * 1024
 DATABASE = random.Random(0).randbytes(3 * AGE_CHUNK_BYTES)
@@ -43,9 +43,9 @@ DATA_NAME = "daily.uid.db.zst.age"
 
 @pytest.fixture(autouse=True)
 def fake_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
-    sources = test_save.Sources()
+    sources = helpers.Sources()
     sources.may_end["e1"].set()
-    monkeypatch.setattr(test_save, "snapshot", lambda _: SNAPSHOT)
+    monkeypatch.setattr(helpers, "snapshot", lambda _: SNAPSHOT)
     monkeypatch.setattr(saving, "find_source", sources.find)
 
 

@@ -27,11 +27,11 @@ from etcd_operator.clients.kube.warning_events import MAX_EVENTS_READ, MAX_WARNI
 from etcd_operator.core.kube.names import CLUSTER_LABEL, proxy_selector
 from etcd_operator.core.kube.views import KubeObject
 from support.memory import allocates_at_most
-from unit.clients.kube import test_client
-from unit.clients.kube.test_client import Answer, Script, ok, pod, refuse, text
-from unit.clients.kube.test_kubeconfig import CERTIFICATE, encoded, kubeconfig
+from unit.clients.kube import scripted_api
+from unit.clients.kube.kubeconfigs import CERTIFICATE, encoded, kubeconfig
+from unit.clients.kube.scripted_api import Answer, Script, ok, pod, refuse, text
 
-api = test_client.api
+api = scripted_api.api
 
 MANY_OBJECTS = f"[{'{},' * 399_999}{{}}]"
 DEEP_LIST = "[" * 9000 + "]" * 9000

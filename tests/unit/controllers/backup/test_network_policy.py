@@ -12,7 +12,7 @@ from etcd_operator.core.kube.names import INHERITED_SETTINGS, Manifest
 from support.backups import SAVE_RESULT, backup_observation, raw_backup
 from support.builders import etcd_cluster
 from support.helpers import agent_result
-from unit.controllers.backup.test_controller import World
+from unit.controllers.backup.world import World
 
 ANY_DESTINATION: Manifest = {}
 STORE = {"ipBlock": {"cidr": "2001:db8::/64"}}

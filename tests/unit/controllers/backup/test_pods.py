@@ -13,7 +13,7 @@ from support.backups import SAVE_RESULT
 from support.helpers import agent_error, agent_result, status_with_sidecar
 from support.merge_patch import merged
 from support.schedules import schedule_observation
-from unit.controllers.backup.test_controller import World
+from unit.controllers.backup.world import World
 
 QUOTA_ERROR = 'Error creating: pods "x" is forbidden: failed quota: compute: must specify limits.cpu'
 LONG_AGO = "2020-01-01T00:00:00Z"

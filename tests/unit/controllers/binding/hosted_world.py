@@ -17,7 +17,7 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
-from unit.controllers.binding import test_controller as fakes
+from unit.controllers.binding import fakes
 
 START = datetime(2026, 11, 30, tzinfo=UTC)
 OLD_ETCD = "--etcd-servers=http://old:2379"

@@ -21,9 +21,9 @@ from etcd_operator.core.kube.views import Secret
 from etcd_operator.runtime.controller import Key
 from support.fakes.context import make_context
 from support.merge_patch import merged
-from unit.controllers.binding import test_controller as fakes
-from unit.controllers.binding import test_kubeadm as nodes
-from unit.controllers.binding.test_rules import (
+from unit.controllers.binding import fakes
+from unit.controllers.binding import kubeadm_nodes as nodes
+from unit.controllers.binding.builders import (
     cluster,
     configured_workload,
     desired_config,

@@ -6,7 +6,7 @@ import pytest
 
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.controller import Key
-from unit.controllers.binding.test_controller import (
+from unit.controllers.binding.fakes import (
     ACCESS,
     URL,
     FakeKube,

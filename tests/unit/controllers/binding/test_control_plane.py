@@ -11,10 +11,10 @@ from etcd_operator.controllers.binding.observe import control_plane
 from etcd_operator.controllers.binding.observe.control_plane import ControlPlanes
 from etcd_operator.controllers.binding.state.observation import ControlPlane
 from etcd_operator.core.problem import Problem
-from unit.clients.kube.test_kubeconfig import kubeconfig
-from unit.controllers.binding.test_controller import secret
-from unit.controllers.binding.test_operator_crashes import CONTROL_PLANE, NODES, CrashingKube, CrashPoint, Scenario
-from unit.controllers.binding.test_rules import binding
+from unit.clients.kube.kubeconfigs import kubeconfig
+from unit.controllers.binding.builders import binding
+from unit.controllers.binding.fakes import secret
+from unit.controllers.binding.kubeadm_world import CONTROL_PLANE, NODES, CrashingKube, CrashPoint, Scenario
 
 ADMIN = {"name": "admin"}
 

@@ -6,8 +6,8 @@ import pytest
 
 from etcd_operator.core.apiserver.leases import endpoint_lease_key, identity_lease_key
 from etcd_operator.core.kube.names import Manifest
+from unit.controllers.binding.fakes import ACCESS, URL, secret
 from unit.controllers.binding.hosted_world import OLD_ETCD, HostedWorld
-from unit.controllers.binding.test_controller import ACCESS, URL, secret
 
 BOUND = ("Bound", "Bound")
 WAITING = ("RollingOut", "RollingOut")

@@ -8,20 +8,19 @@ import pytest
 from etcd_operator.clients.kube.errors import Forbidden, KubeError, Unavailable
 from etcd_operator.clients.kube.resources import Resource
 from etcd_operator.core.kube.names import Manifest
-from unit.controllers.binding.hosted_world import OLD_ETCD, HostedWorld
-from unit.controllers.binding.test_controller import (
+from unit.controllers.binding.changes import acknowledge, add_second_cluster, held_clusters, set_overrides, sync_git
+from unit.controllers.binding.fakes import (
     ACCESS,
     FakeKube,
     ReconcileRunner,
     bound_reason,
     kube,
+    put_cluster,
     reconcile,
     secret,
 )
-from unit.controllers.binding.test_migration import READY, STANDBY, Migration
-from unit.controllers.binding.test_overrides import add_second_cluster, held_clusters, set_overrides
-from unit.controllers.binding.test_served_data import put_cluster
-from unit.controllers.binding.test_stray_writes import acknowledge, sync_git
+from unit.controllers.binding.hosted_world import OLD_ETCD, HostedWorld
+from unit.controllers.binding.migration_world import READY, STANDBY, Migration
 
 __all__ = ["kube", "reconcile"]
 

@@ -4,7 +4,6 @@ import itertools
 import json
 from contextlib import suppress
 from copy import deepcopy
-from datetime import UTC, datetime, timedelta
 
 import pytest
 import yaml
@@ -13,9 +12,17 @@ from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
 from etcd_operator.core.apiserver.arguments import flags
 from etcd_operator.core.apiserver.overrides import OVERRIDES_FLAG
 from etcd_operator.core.kube.names import ACKNOWLEDGE_STRAY_WRITES, CLIENT_OF, EVENTS_CLIENT_OF, Manifest
-from etcd_operator.core.pki.issuing import generate_ca, issue
 from support.manifests import secret_data
-from unit.controllers.binding.test_controller import (
+from unit.controllers.binding.changes import (
+    EXTERNAL_URL,
+    INTERNAL_URL,
+    add_second_cluster,
+    held_clusters,
+    overrides,
+    set_overrides,
+    status,
+)
+from unit.controllers.binding.fakes import (
     FakeKube,
     ReconcileRunner,
     arguments,
@@ -26,38 +33,12 @@ from unit.controllers.binding.test_controller import (
     reconcile,
     secret,
 )
-from unit.controllers.binding.test_migration import CHECK, STANDBY, Migration
-from unit.controllers.binding.test_operator_crashes import (
-    NODES,
-    CrashPoint,
-    Killed,
-    Scenario,
-    Tenant,
-    delete_binding,
-    is_bound,
-)
+from unit.controllers.binding.kubeadm_world import NODES, CrashPoint, Killed, Scenario, Tenant, delete_binding, is_bound
+from unit.controllers.binding.migration_world import CHECK, STANDBY, Migration
 
 __all__ = ["kube", "reconcile"]
 
-INTERNAL_URL, EXTERNAL_URL = "https://e.ns.svc:2379", "https://192.0.2.1:32400"
 THIRD_URL = "https://192.0.2.1:32500"
-
-
-def overrides(*clusters: str) -> list[Manifest]:
-    return [{"resource": "events", "clusterRef": {"name": name}} for name in clusters]
-
-
-def add_second_cluster(kube: FakeKube, url: str = INTERNAL_URL) -> None:
-    """Add the EtcdCluster `e`, and give both clusters certificates from one CA."""
-    now = datetime.now(UTC)
-    ca = generate_ca("shared", now)
-    leaf = issue(ca, common_name="root", now=now, lifetime=timedelta(days=1), server=False, client=True)
-    for name in "ae":
-        kube.put("Secret", f"{name}-client", secret({"ca.crt": ca.cert_pem, "tls.crt": leaf.cert_pem, "tls.key": b"k"}))
-    second = cluster()
-    second["status"]["endpoints"] = {"client": url, "members": [], "external": [EXTERNAL_URL]}
-    second["status"]["bootstrap"]["clusterID"] = "e1"
-    kube.put("EtcdCluster", "e", second)
 
 
 def add_third_cluster(kube: FakeKube) -> None:
@@ -66,20 +47,6 @@ def add_third_cluster(kube: FakeKube) -> None:
     third = cluster()
     third["status"]["endpoints"] = {"client": "https://f.ns.svc:2379", "members": [], "external": [THIRD_URL]}
     kube.put("EtcdCluster", "f", third)
-
-
-def held_clusters(kube: FakeKube) -> list[str]:
-    return [entry["name"] for entry in status(kube).get("overrides", ())]
-
-
-def status(kube: FakeKube) -> Manifest:
-    return dict(kube.named("ApiServerBinding", "b").get("status", {}))
-
-
-def set_overrides(kube: FakeKube, *clusters: str) -> None:
-    live = kube.named("ApiServerBinding", "b")
-    live["spec"]["overrides"] = overrides(*clusters)
-    live["metadata"]["generation"] += 1
 
 
 def test_pods_have_a_network_policy_label_for_each_cluster_in_the_spec(

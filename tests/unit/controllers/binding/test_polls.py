@@ -5,8 +5,8 @@ import pytest
 from etcd_operator.clients.kube.resources import BY_KIND
 from etcd_operator.controllers.binding import controller
 from etcd_operator.runtime.controller import Key
+from unit.controllers.binding.fakes import KEY
 from unit.controllers.binding.hosted_world import OLD_ETCD, HostedWorld
-from unit.controllers.binding.test_controller import KEY
 
 
 @pytest.fixture(params=["Deployment", "StatefulSet"])

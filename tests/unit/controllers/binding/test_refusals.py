@@ -42,10 +42,9 @@ from etcd_operator.core.kube.views import KubeObject, Pod, Secret
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Apply
 from support.merge_patch import merged
-from unit.controllers.binding import test_kubeadm as nodes
-from unit.controllers.binding import test_renewal as renewal
-from unit.controllers.binding.test_migration import CHECK, STANDBY
-from unit.controllers.binding.test_rules import (
+from unit.controllers.binding import kubeadm_nodes as nodes
+from unit.controllers.binding import renewal
+from unit.controllers.binding.builders import (
     AT,
     FOREIGN,
     HOST,
@@ -60,6 +59,7 @@ from unit.controllers.binding.test_rules import (
     with_reservation,
     workload,
 )
+from unit.controllers.binding.migration_world import CHECK, STANDBY
 
 GUEST = binding(namespace="guest", clusterRef={"name": "a", "namespace": "ns"})
 CONFIGURED = merged(configured_workload(make_observation()), {"metadata": {"uid": "u-api"}})

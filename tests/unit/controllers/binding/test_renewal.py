@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
-from etcd_operator.controllers.binding.plan import kubeadm, renewal
+from etcd_operator.controllers.binding.plan import kubeadm
 from etcd_operator.controllers.binding.plan.steps import BindingPlan, DeleteAgent, StartAgent
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
-from etcd_operator.controllers.binding.state.observation import ControlPlaneNode, Observation
+from etcd_operator.controllers.binding.state.observation import ControlPlaneNode
 from etcd_operator.core.apiserver.identity import BindingIdentity
 from etcd_operator.core.apiserver.reasons import Reason
 from etcd_operator.core.apiserver.static_pod import apply_task
@@ -21,8 +21,9 @@ from etcd_operator.core.kube.names import Manifest, Names
 from etcd_operator.core.kube.views import Pod, Secret
 from etcd_operator.core.problem import Problem
 from support.merge_patch import merged
-from unit.controllers.binding import test_kubeadm as nodes
-from unit.controllers.binding.test_controller import (
+from unit.controllers.binding import kubeadm_nodes as nodes
+from unit.controllers.binding.builders import AT, as_raw
+from unit.controllers.binding.fakes import (
     ACCESS,
     FakeKube,
     ReconcileRunner,
@@ -34,13 +35,11 @@ from unit.controllers.binding.test_controller import (
     reconcile,
     secret,
 )
-from unit.controllers.binding.test_operator_crashes import NODES, CrashPoint, Scenario, create_binding, is_bound
-from unit.controllers.binding.test_rules import AT, as_raw
-from unit.controllers.binding.test_rules import binding as parsed_binding
+from unit.controllers.binding.kubeadm_world import NODES, CrashPoint, Scenario, create_binding, is_bound
+from unit.controllers.binding.renewal import RENEWED, observe, renewal_steps, without_agent
 
 __all__ = ["kube", "reconcile"]
 
-RENEWED = {"ca.crt": b"two CAs", "tls.crt": b"renewed", "tls.key": b"new key"}
 OVERRIDES = "--etcd-servers-overrides=/events#https://events:2379"
 IDENTITY = BindingIdentity(namespace="ns", name="b", prefix="/registry")
 REFERENCE = {"name": "a", "namespace": "home"}
@@ -164,23 +163,6 @@ def test_rejected_renewal_is_reported_with_the_problem(kube: FakeKube, reconcile
 
 
 # kubeadm targets
-
-
-def observe(*control_plane: ControlPlaneNode, **spec: Any) -> Observation:
-    """Observe an accepted binding whose EtcdCluster has renewed the certificate and added a CA."""
-    base = parsed_binding(target=nodes.TARGET, **spec)
-    published = nodes.desired_config(nodes.observe_nodes()).arguments
-    status = base.status.model_copy(update={"target_uid": "k", "cluster_id": "1", "arguments": published})
-    accepted = base.model_copy(update={"status": status})
-    return nodes.observe_nodes(*control_plane, binding=accepted, client_secret_data=RENEWED)
-
-
-def renewal_steps(observed: Observation) -> tuple[object, ...]:
-    return renewal.plan_renewal(observed, nodes.desired_config(observed))
-
-
-def without_agent(name: str) -> ControlPlaneNode:
-    return replace(nodes.configured_node(name), agent=None)
 
 
 def test_renewal_changes_only_the_files_of_a_node() -> None:

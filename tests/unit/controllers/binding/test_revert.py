@@ -8,15 +8,8 @@ import pytest
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.binding import controller
 from etcd_operator.controllers.binding.resources import KUBE_SYSTEM
-from unit.controllers.binding.test_kubeadm import URLS
-from unit.controllers.binding.test_operator_crashes import (
-    NODES,
-    CrashPoint,
-    Scenario,
-    create_binding,
-    delete_binding,
-    is_bound,
-)
+from unit.controllers.binding.kubeadm_nodes import URLS
+from unit.controllers.binding.kubeadm_world import NODES, CrashPoint, Scenario, create_binding, delete_binding, is_bound
 
 
 @pytest.fixture

@@ -6,31 +6,24 @@ import pytest
 
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.core.kube.names import CLUSTER_ID, GIVE_UP_PREVIOUS_DATA, Manifest
-from unit.controllers.binding.test_controller import (
+from unit.controllers.binding.fakes import (
     ACCESS,
     FakeKube,
     ReconcileRunner,
     arguments,
     binding,
     bound_reason,
-    cluster,
     deployment,
     kube,
+    put_cluster,
     reconcile,
     secret,
 )
-from unit.controllers.binding.test_operator_crashes import TARGET, CrashPoint, Scenario, is_bound
+from unit.controllers.binding.kubeadm_world import TARGET, CrashPoint, Scenario, is_bound
 
 __all__ = ["kube", "reconcile"]
 
 TARGETS = [{"deployment": {"name": "api"}}, {"statefulSet": {"name": "api"}}, {"manual": {}}]
-
-
-def put_cluster(kube: FakeKube, cluster_id: str, *history: str, uid: str = "a", accepted: str = "") -> None:
-    manifest = cluster()
-    manifest["metadata"] = {"uid": uid, "annotations": {GIVE_UP_PREVIOUS_DATA: accepted} if accepted else {}}
-    manifest["status"] |= {"bootstrap": {"clusterID": cluster_id, "id": "i"}, "restoreHistory": list(history)}
-    kube.put("EtcdCluster", "a", manifest)
 
 
 def reapply_binding(kube: FakeKube, **spec: Any) -> None:

@@ -6,14 +6,14 @@ from datetime import timedelta
 import pytest
 
 from etcd_operator.core.kube.names import Manifest
-from unit.controllers.binding import test_operator_crashes as kubeadm
+from unit.controllers.binding import kubeadm_world as kubeadm
+from unit.controllers.binding.changes import ACKNOWLEDGE, acknowledge, sync_git
+from unit.controllers.binding.fakes import ACCESS, URL, secret
 from unit.controllers.binding.hosted_world import OLD_ETCD, START, HostedWorld
-from unit.controllers.binding.test_controller import ACCESS, URL, secret
-from unit.controllers.binding.test_kubeadm import LOCAL, static_pod
+from unit.controllers.binding.kubeadm_nodes import LOCAL, static_pod
 
 BOUND = ("Bound", "Bound")
 REPORTED = ("Degraded", "StrayWrites")
-ACKNOWLEDGE = "externaletcd.io/acknowledge-stray-writes"
 
 
 @pytest.fixture(params=["Deployment", "StatefulSet"])
@@ -23,26 +23,11 @@ def world(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Ho
     return created
 
 
-def sync_git(world: HostedWorld, *args: str, ready: bool = True, pod: str = "stray") -> Manifest:
-    """Replace the arguments, and start a pod that has them."""
-    world.container["args"] = list(args or [OLD_ETCD])
-    world.record_revision()
-    return world.start_pod(pod, ready=ready, uses_cluster=False)
-
-
 def cause_incident(world: HostedWorld) -> None:
     sync_git(world)
     world.run()
     world.delete_pod("stray")
     world.run()
-
-
-def acknowledge(world: HostedWorld, incident: str = "") -> None:
-    annotations = {ACKNOWLEDGE: incident or world.status["strayWrites"]["id"]}
-    binding = world.kube.named("ApiServerBinding", "b")
-    world.kube.put(
-        "ApiServerBinding", "b", {**binding, "metadata": {**binding["metadata"], "annotations": annotations}}
-    )
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import pytest
 from etcd_operator.controllers.binding.state.client_config import BOUND_BY
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 from support.merge_patch import merged
+from unit.controllers.binding.fakes import put_cluster
 from unit.controllers.binding.hosted_world import HostedWorld
-from unit.controllers.binding.test_served_data import put_cluster
 
 
 @pytest.fixture

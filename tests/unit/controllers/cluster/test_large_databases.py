@@ -22,9 +22,9 @@ from etcd_operator.core.kube.names import Manifest
 from support.builders import NOW, answer, edited, make_applied, make_state, member_id, no_response, observation
 from support.plans import plan_for
 from support.status import status_for
-from unit.controllers.cluster.operations.healing.test_replacement import with_unhealthy_interval, with_unhealthy_member
-from unit.controllers.cluster.operations.restore.test_staging import restored
-from unit.controllers.cluster.operations.test_rollout import apply_next_plan, with_changed_option
+from unit.controllers.cluster.operations.builders import apply_next_plan, with_changed_option
+from unit.controllers.cluster.operations.healing.builders import with_unhealthy_interval, with_unhealthy_member
+from unit.controllers.cluster.operations.restore.builders import restored
 
 GIB = 2**30
 

@@ -21,21 +21,7 @@ from etcd_operator.core.rejections import FailedWrites
 from support.builders import answer, edited, make_applied, make_state, observation
 from support.fakes.context import make_context
 from support.proxies import proxied
-
-HEADER = "# pxname,svname,status,weight,addr"
-UP = (
-    "members,member1,UP,1,10.0.0.1:2379",
-    "members,member2,UP,1,10.0.0.10:2379",
-    "members,member3,MAINT (resolution),1,",
-    "members,BACKEND,UP,2,",
-    "members-http,member1,UP,1,10.0.0.10:2382",
-    "members-http,member2,UP,1,10.0.0.1:2382",
-    "stats,FRONTEND,OPEN,,",
-)
-
-
-def csv(*rows: str) -> str:
-    return "\n".join((HEADER, *rows, ""))
+from unit.controllers.cluster.proxy_stats import UP, csv
 
 
 def slots_for(address: str, *rows: str) -> Sequence[tuple[str, str]]:

@@ -1,88 +1,23 @@
 """Tests for the schedule controller with a fake API server."""
 
 import asyncio
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.limits import POD_TEMPLATE_LIMIT
-from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, Invalid, KubeError, TooLarge, Unavailable
 from etcd_operator.controllers.schedule import controller
-from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
-from etcd_operator.controllers.schedule.plan.store_check import store_check_task
 from etcd_operator.core.budget import Budget
-from etcd_operator.core.kube.names import BACKUP_ID, STORED_BACKUP_FINALIZER, Manifest
-from etcd_operator.runtime.clock import Clock
+from etcd_operator.core.kube.names import STORED_BACKUP_FINALIZER, Manifest
 from etcd_operator.runtime.controller import Key, Result
-from etcd_operator.runtime.metrics import Metrics
 from support.fakes.api import Api
 from support.fakes.cache import sync_cache
-from support.fakes.context import make_context
 from support.plugin import condition
 from support.restores import manifest as restore
 from support.schedules import NOW, SCHEDULE_CREATED_AT, manifest, schedule_observation
-
-KEY = Key("EtcdBackupSchedule", "ns", "a")
-HALF_AN_HOUR = timedelta(minutes=30)
-
-
-def short_name(backup: str) -> str:
-    return backup.removeprefix("a-2026").removesuffix("-ddt")
-
-
-class World(Api):
-    """A fake API server with a clock and a restartable controller."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.at = SCHEDULE_CREATED_AT
-        self.metrics = Metrics()
-        self.put({"kind": "EtcdCluster", "metadata": {"name": "a", "namespace": "ns"}, "spec": {}})
-        self.restart()
-
-    def too_old_gauge(self) -> float | None:
-        labels = {"etcd_namespace": "ns", "etcd_cluster": "a", "schedule": "a"}
-        return self.metrics.registry.get_sample_value("external_etcd_operator_backup_too_old", labels)
-
-    def restart(self) -> None:
-        self.controller = EtcdBackupScheduleController(
-            make_context(self, on_object=self.metrics.record_object, clock=Clock(now=lambda: self.at))
-        )
-
-    def reconcile(self, at: datetime | None = None) -> Result:
-        """Reconcile once at the given time. None leaves the clock unchanged."""
-        self.at = at or self.at
-        self.now = f"{self.at:%Y-%m-%dT%H:%M:%SZ}"
-        self._pass_store_check()
-        return asyncio.run(self.controller.reconcile(KEY, changed=True))
-
-    def _pass_store_check(self) -> None:
-        """Record that the store works. The simulator's tests cover the test of the store."""
-        if raw := self.objects.get((KEY.kind, KEY.namespace, KEY.name)):
-            task = store_check_task(EtcdBackupSchedule.model_validate(raw), EtcdClusterSpec())
-            raw["status"] = {**raw.get("status", {}), "internal": {"checkedStore": task.id}}
-
-    def finish(self, state: str = "Completed", **status: Any) -> None:
-        """Finish all running backups with the given status."""
-        reported = {"phase": state, "verified": "Checksum", "clusterID": "e1", "snapshotBytes": 2**20, **status}
-        reported.setdefault("internal", {"keyAges": {"keys": status.get("keys", 0), "oldestRevisions": [0]}})
-        for (kind, _, name), item in list(self.objects.items()):
-            if kind == "EtcdBackup" and not item.get("status"):
-                self.change(kind, name, {"status": reported})
-
-    def terminating_backups(self) -> list[str]:
-        found = [item["metadata"] for (kind, _, _), item in self.objects.items() if kind == "EtcdBackup"]
-        return [short_name(item["name"]) for item in found if item.get("deletionTimestamp")]
-
-    def backups(self) -> list[str]:
-        return sorted(short_name(name) for kind, _, name in self.objects if kind == "EtcdBackup")
-
-    def get_condition(self, condition: str) -> Manifest:
-        conditions = self.named("EtcdBackupSchedule", "a")["status"]["conditions"]
-        return next(item for item in conditions if item["type"] == condition)
+from unit.controllers.schedule.world import HALF_AN_HOUR, KEY, World, import_backup
 
 
 @pytest.fixture
@@ -474,24 +409,6 @@ def test_untested_backup_is_reported_and_expires_no_others(world: World) -> None
         "RestoreNotTested",
         "EtcdBackup a-20261121-0930-ddt is not fully verified. disk full",
     )
-
-
-def import_backup(world: World, day: int, state: str) -> None:
-    """Recreate the backup of a day in November. Older backups get later creation timestamps."""
-    name = f"a-202611{day}-0900-ddt"
-    metadata = {
-        "name": name,
-        "creationTimestamp": f"2026-11-21T08:00:{59 - day}Z",
-        "labels": {"externaletcd.io/schedule": "a"},
-        "annotations": {BACKUP_ID: f"ns/{name}/original"},
-    }
-    spec = {"clusterRef": {"name": "a"}, "store": {"volume": {"claimName": "backups"}}}
-    status = {
-        "phase": state,
-        "verified": "Checksum",
-        "internal": {"keyAges": {"keys": 0}} if state == "Completed" else {},
-    }
-    world.put({"kind": "EtcdBackup", "metadata": metadata, "spec": spec, "status": status})
 
 
 def test_retention_orders_recreated_backups_by_their_original_time(world: World) -> None:

@@ -17,7 +17,7 @@ from etcd_operator.core.continuous.segments import Recording, Span, to_milliseco
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.steps import MergePatch
 from support.schedules import NOW, make_backup
-from unit.controllers.schedule.test_recorder import patched, recorded, with_backup, with_recorder
+from unit.controllers.schedule.world import patched, recorded, with_backup, with_recorder
 
 START, DAY = NOW.replace(hour=0, minute=0), timedelta(days=1)
 

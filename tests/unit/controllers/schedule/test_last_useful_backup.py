@@ -17,7 +17,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from support.catalogs import START, catalog
 from support.catalogs import backup as stored_backup
 from support.schedules import NOW, manifest
-from unit.controllers.schedule.test_controller import HALF_AN_HOUR, World, import_backup
+from unit.controllers.schedule.world import HALF_AN_HOUR, World, import_backup
 
 RETENTIONS = [{"keepLast": 1}, {"maxAge": "1m"}, {"keepLast": 1, "maxAge": "1m"}]
 

@@ -20,7 +20,7 @@ from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, 
 from etcd_operator.core.continuous.segments import Recording, Span
 from etcd_operator.core.steps import Delete
 from support.schedules import NOW
-from unit.controllers.schedule.test_recorder import patched, recorded, with_backup, with_recorder
+from unit.controllers.schedule.world import patched, recorded, with_backup, with_recorder
 
 COMPLETED = Presence(fingerprint="0a1b2c3d", is_present=True, since=NOW - timedelta(seconds=60))
 

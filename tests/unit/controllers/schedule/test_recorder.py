@@ -12,14 +12,13 @@ import pytest
 
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.api.cluster.status import Bootstrap, EtcdClusterStatus
-from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem, plan_recorder
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, last_test_result, plan_replay_test
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.runs import find_due_run
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.resources import liveness_probe, startup_probe
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, RecorderState
+from etcd_operator.controllers.schedule.state.observation import Observation, RecorderState
 from etcd_operator.controllers.schedule.state.recording import current_span, present_base, restore_windows
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
@@ -35,23 +34,8 @@ from support.encryption import RECIPIENT, containers_with_secret
 from support.helpers import agent_error, agent_result
 from support.merge_patch import merged
 from support.restores import store_run
-from support.schedules import NOW, backup_series, make_backup, schedule_observation
-
-
-def recording_until(revision: int, *backups: BackupRecord) -> Observation:
-    """Observe a recorder that is current, and has every revision from 101 on."""
-    observed = schedule_observation(continuous={"enabled": True})
-    now_ms = to_milliseconds(NOW)
-    span = Span(timeline="ns.e1", first_revision=101, last_revision=revision, since_ms=1, until_ms=now_ms)
-    recording = Recording(spans=(span,))
-    report = RecorderReport(recording=recording, idle=replace(span, first_revision=revision + 1, since_ms=now_ms))
-    status = {"clusterID": "e1", "bootstrap": {"clusterID": "e1", "id": "d1"}, "endpoints": {"client": "http://a:2379"}}
-    return replace(
-        observed,
-        backups=tuple(replace(backup, store=store_identity(observed.schedule.spec.store)) for backup in backups),
-        cluster=EtcdClusterStatus.model_validate(status),
-        recorder=RecorderState(report=report, recording=recording),
-    )
+from support.schedules import NOW, backup_series, make_backup
+from unit.controllers.schedule.world import patched, recorded, recording_until, with_backup, with_recorder
 
 
 @pytest.mark.parametrize(
@@ -136,35 +120,6 @@ async def test_new_recorder_replaces_the_old_one_only_after_it_has_reached_the_s
     async with await serve_reports(lambda: RecorderReport(recording=recording), 0) as server:
         port = next(item.getsockname()[1] for item in server.sockets if item.family == socket.AF_INET)
         assert await passes(startup_probe(port, wait_seconds=1)) == (recording is not None)
-
-
-def patched(observed: Observation, **patch: Any) -> Observation:
-    raw = merged(observed.raw, patch)
-    return replace(observed, raw=raw, schedule=EtcdBackupSchedule.model_validate(raw))
-
-
-def with_backup(observed: Observation, index: int, **changes: Any) -> Observation:
-    backups = list(observed.backups)
-    backups[index] = replace(backups[index], **changes)
-    return replace(observed, backups=tuple(backups))
-
-
-def with_recorder(observed: Observation, **changes: Any) -> Observation:
-    return replace(observed, recorder=replace(observed.recorder, **changes))
-
-
-def recorded(count: int, **spec: Any) -> Observation:
-    """Build a schedule that is recording, with bases at the revisions 100, 110 and so on."""
-    ages = KeyAges.of([1], sampled=False)
-    backups = [
-        replace(backup, revision=100 + 10 * index, contents=replace(backup.contents, key_ages=ages))
-        for index, backup in enumerate(backup_series(count, last=NOW - timedelta(minutes=10), etcd_version="3.6.0"))
-    ]
-    observed = patched(recording_until(150, *backups), spec=spec)
-    observed = with_recorder(
-        observed, image="operator:1", claim=KubeObject({"spec": {"accessModes": ["ReadWriteMany"]}})
-    )
-    return replace(observed, cluster=observed.cluster.model_copy(update={"version": "3.6.0"}))
 
 
 @pytest.mark.parametrize(

@@ -39,10 +39,10 @@ from support.lists import without_member
 from support.plans import apply_plans, plan
 from support.records import edited_record, record_fields
 from support.status import degraded_condition
-from unit.controllers.cluster.operations import test_rollout as restart
-from unit.controllers.cluster.operations.healing import test_replacement as healing
-from unit.controllers.cluster.operations.recovery import test_force_new_cluster as recovery
-from unit.controllers.cluster.operations.storage import test_expansion as growth
+from unit.controllers.cluster.operations import builders as restart
+from unit.controllers.cluster.operations.healing import builders as healing
+from unit.controllers.cluster.operations.recovery import builders as recovery
+from unit.controllers.cluster.operations.storage import builders as growth
 
 LATELY, LONG_AGO = timestamp(NOW - timedelta(seconds=20)), timestamp(NOW - timedelta(hours=3))
 

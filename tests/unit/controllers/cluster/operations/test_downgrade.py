@@ -1,6 +1,5 @@
 """Which downgrades are allowed, when etcd's downgrade is enabled or disabled, and when a member may restart."""
 
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,26 +11,8 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from support.builders import make_applied, make_state, no_response, observation, with_answer, with_pod, with_spec
 from support.plans import only_step, plan_for
 from support.status import status_for
-from unit.controllers.cluster.operations.test_rollout import apply_next_plan, sync_objects
-from unit.controllers.cluster.state.test_upgrade import restart_with_new_uid
-
-CONSENT = {"version": "3.6.16", "allowDowngradeTo": "3.6"}
-
-
-def reporting(
-    observed: Observation, *members: str, storage: str = "3.6.0", target: str | None = "3.6.0"
-) -> Observation:
-    """Make these members (default: all) report a storage version and a downgrade target."""
-    for member in members or tuple(observed.answers):
-        response = observed.answers[member]
-        assert response.status is not None
-        status = replace(response.status, storage_version=storage, downgrade_target=target)
-        observed = with_answer(observed, member, replace(response, status=status))
-    return observed
-
-
-def requested() -> Observation:
-    return reporting(with_spec(observation(version="3.7.3"), **CONSENT), storage="3.7.0", target=None)
+from unit.controllers.cluster.operations.builders import CONSENT, apply_next_plan, reporting, requested, sync_objects
+from unit.controllers.cluster.state.builders import restart_with_new_uid
 
 
 def describe(observed: Observation, condition_type: str = "Progressing") -> str:

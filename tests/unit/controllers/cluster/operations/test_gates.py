@@ -13,7 +13,7 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from support import given
 from support.builders import NOW, answer, down, edited, make_applied, make_state, observation, with_answer, with_spec
 from support.guards import Change, state_with
-from unit.controllers.cluster.operations.test_rollout import led_by, simulate_restart, sync_objects, with_changed_option
+from unit.controllers.cluster.operations.builders import led_by, simulate_restart, sync_objects, with_changed_option
 
 
 def cause(observed: Observation, action: Action) -> OperationName | Need | None:

@@ -70,11 +70,16 @@ from support.builders import (
 from support.guards import Change, assert_causes, assert_prevents, cases, state_with, steps_of
 from support.lists import with_learners
 from support.plans import plan
-from unit.controllers.cluster.operations.healing.test_replacement import hung_in_second_pod, with_unhealthy_interval
-from unit.controllers.cluster.operations.restore.test_staging import with_restore_request
-from unit.controllers.cluster.operations.test_downgrade import reporting, requested
-from unit.controllers.cluster.operations.test_rollout import apply_next_plan, with_changed_option, with_recreated_pod
-from unit.controllers.cluster.operations.tls.test_issuance import with_corrupt_field
+from unit.controllers.cluster.operations.builders import (
+    apply_next_plan,
+    reporting,
+    requested,
+    with_changed_option,
+    with_recreated_pod,
+)
+from unit.controllers.cluster.operations.healing.builders import hung_in_second_pod, with_unhealthy_interval
+from unit.controllers.cluster.operations.restore.builders import with_restore_request
+from unit.controllers.cluster.operations.tls.builders import with_corrupt_field
 
 # --- rule order -------------------------------------------------------------------------------------------------------
 

@@ -48,6 +48,7 @@ from support.builders import (
 )
 from support.plans import plan_for
 from support.records import record_fields
+from unit.controllers.cluster.operations.builders import with_old_client_ca
 
 BOOTSTRAPPING_CLUSTER = make_applied(cluster_id=None)
 
@@ -572,16 +573,6 @@ def test_no_nudge_when_all_pods_exist() -> None:
 
 
 # --- recreated CAs ----------------------------------------------------------------------------------------------------
-
-
-def with_old_client_ca(*members: str) -> Observation:
-    """Make these members trust a lost client CA, so that they reject certificates from the new CA."""
-    observed = observation()
-    for member in members:
-        observed = with_answer(
-            annotated(observed, "pods", member, client_ca_digest="another"), member, no_response(ErrorKind.TLS)
-        )
-    return observed
 
 
 def test_members_restart_together_if_all_reject_operator() -> None:

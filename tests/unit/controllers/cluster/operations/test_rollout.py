@@ -24,7 +24,6 @@ from support.builders import (
     NOW,
     answer,
     edited,
-    live,
     make_applied,
     make_state,
     no_response,
@@ -40,61 +39,17 @@ from support.builders import (
 from support.plans import only_step, plan_for
 from support.records import record_fields
 from support.status import degraded_condition, progressing_condition
-
-OPTIONS = {"snapshotCount": 5000}
-BAD_FILE = '{"level":"fatal","msg":"failed to verify flags","error":"unknown"}'
-
-
-def with_changed_option() -> Observation:
-    """Build a cluster with a changed etcd option. a-0 is the leader."""
-    return with_spec(observation(), options=OPTIONS)
-
-
-def apply_next_plan(observed: Observation) -> Observation:
-    """Apply the current plan, which must contain only Apply steps."""
-    kinds = {"ConfigMap": "config_maps", "StatefulSet": "stateful_sets"}
-    for step in plan_for(observed).steps:
-        assert isinstance(step, Apply), step
-        observed = with_object(observed, kinds[step.manifest["kind"]], live(step.manifest))
-    return observed
-
-
-def template(observed: Observation) -> dict[str, str]:
-    annotations: dict[str, str] = observed.objects.stateful_sets["a"].spec["template"]["metadata"]["annotations"]
-    return annotations
-
-
-def with_recreated_pod(observed: Observation, member: str) -> Observation:
-    """Recreate the member's pod from the current template."""
-    before = observed.objects.pods[member].annotations
-    new_pod = pod(member, uid=f"new-{member}", annotations={**before, **template(observed)})
-    return with_object(observed, "pods", new_pod)
-
-
-def simulate_restart(observed: Observation, member: str) -> Observation:
-    """Simulate the complete restart of a member, which must be next in order."""
-    for _ in range(4):
-        if isinstance(plan_for(observed).steps[0], Apply):
-            observed = apply_next_plan(observed)
-    step = only_step(observed)
-    assert isinstance(step, Delete)
-    assert (step.kind, step.name) == ("Pod", member)
-    return with_recreated_pod(observed, member)
-
-
-def sync_objects(observed: Observation) -> Observation:
-    for _ in range(4):
-        if plan_for(observed).rule != "sync_workload":
-            return observed
-        observed = apply_next_plan(observed)
-    return observed
-
-
-def led_by(observed: Observation, leader: str) -> Observation:
-    number = 0x10 + NAMES.members(7).index(leader)
-    for member in list(observed.answers):
-        observed = with_answer(observed, member, answer(make_applied(), member, leader_id=number))
-    return observed
+from unit.controllers.cluster.operations.builders import (
+    BAD_FILE,
+    OPTIONS,
+    apply_next_plan,
+    led_by,
+    simulate_restart,
+    sync_objects,
+    template,
+    with_changed_option,
+    with_recreated_pod,
+)
 
 
 def test_restart_updates_file_then_template_then_deletes_pod() -> None:

@@ -34,7 +34,7 @@ from support.builders import (
 from support.lists import reported_member_list, with_learners, with_member_list, without_member
 from support.plans import apply_plans, only_step, plan, plan_for
 from support.records import record_fields
-from unit.controllers.cluster.operations.test_rollout import (
+from unit.controllers.cluster.operations.builders import (
     BAD_FILE,
     OPTIONS,
     apply_next_plan,

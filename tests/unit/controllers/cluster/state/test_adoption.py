@@ -2,27 +2,9 @@
 
 import pytest
 
-from etcd_operator.controllers.cluster.state.observation import Observation
-from support.builders import (
-    annotated,
-    make_applied,
-    make_state,
-    observation,
-    with_answer,
-    with_spec,
-    without,
-    without_status,
-)
+from support.builders import annotated, make_applied, make_state, observation, with_answer, with_spec, without
 from support.plans import plan_for
-
-
-def adopted(observed: Observation) -> Observation:
-    """Simulate a recreated EtcdCluster by removing its status and workload objects. The claims remain."""
-    for kind in ("stateful_sets", "config_maps", "pods", "services", "secrets", "disruption_budgets"):
-        observed = without(observed, kind)
-    for member in list(observed.answers):
-        observed = with_answer(observed, member, None)
-    return without_status(observed)
+from unit.controllers.cluster.state.builders import adopted
 
 
 @pytest.mark.parametrize("members", [1, 3, 5])

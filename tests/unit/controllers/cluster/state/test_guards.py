@@ -65,13 +65,12 @@ from support.guards import Change, assert_causes, assert_prevents, cases, state_
 from support.lists import with_learners, with_member_list, without_member
 from support.proxies import proxied
 from support.records import record_fields
-from unit.controllers.cluster.operations.membership.test_changes import without_data
-from unit.controllers.cluster.operations.membership.test_memory import in_memory
-from unit.controllers.cluster.operations.restore.test_guards import STAGED, downloaded, stops_members
-from unit.controllers.cluster.operations.storage.test_expansion import with_full_volumes
-from unit.controllers.cluster.operations.test_rollout import apply_next_plan, with_changed_option
-from unit.controllers.cluster.operations.tls.test_ca_rotation import with_ca
-from unit.controllers.cluster.state.test_adoption import adopted
+from unit.controllers.cluster.operations.builders import apply_next_plan, with_changed_option
+from unit.controllers.cluster.operations.membership.builders import in_memory, without_data
+from unit.controllers.cluster.operations.restore.builders import STAGED, downloaded, stops_members
+from unit.controllers.cluster.operations.storage.builders import with_full_volumes
+from unit.controllers.cluster.operations.tls.builders import with_ca
+from unit.controllers.cluster.state.builders import adopted
 
 CLUSTER_ID = make_applied().cluster_id
 RETAINED = given.edit(adopted)

@@ -1,23 +1,16 @@
 """Tests for validating, copying and rotating to a user-provided CA."""
 
-import base64
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
 
-from etcd_operator.api.cluster.status import ClusterInternal
-from etcd_operator.api.cluster.tls import CAReservation
 from etcd_operator.controllers.cluster.operations.common.steps import Apply, IssueCA, Outcome, Plan
 from etcd_operator.controllers.cluster.resources.secrets import peer_leaf
 from etcd_operator.controllers.cluster.state.ca import StoredCA
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.views import Secret
-from etcd_operator.core.pki.inspection import load_certificate, load_key, public_key_digest
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
 from support.builders import (
     NOW,
@@ -36,25 +29,7 @@ from support.builders import (
 from support.manifests import secret_data
 from support.plans import plan_for
 from support.status import degraded_condition, progressing_condition
-
-USER_CA = generate_ca("ours", NOW)
-PROVIDED = {"client": {"mode": "Provided", "secretRef": {"name": "our-ca"}}}
-
-
-def with_provided_ca(observed: Observation, of: KeyPair | None = USER_CA, **data: bytes | None) -> Observation:
-    """Set the user's CA Secret and accept its claim. `of=None` removes the Secret, and `tls_key=None` that field."""
-    if of is None:
-        return replace(observed, provided_ca_secrets={})
-    fields: dict[str, bytes | None] = {"tls.crt": of.cert_pem, "tls.key": of.key_pem}
-    fields |= {key.replace("_", "."): value for key, value in data.items()}
-    encoded = {key: base64.b64encode(value).decode() for key, value in fields.items() if value is not None}
-    claim = CAReservation(side="client", public_key=public_key_digest(of.cert_pem), state="Accepted")
-    status = observed.cluster.status.model_copy(update={"internal": ClusterInternal(ca_reservations=(claim,))})
-    return replace(
-        observed,
-        cluster=observed.cluster.model_copy(update={"status": status}),
-        provided_ca_secrets={"client": Secret({"metadata": {"name": "our-ca"}, "data": encoded})},
-    )
+from unit.controllers.cluster.state.builders import CHAINED, LIMITED, PROVIDED, USER_CA, with_provided_ca
 
 
 def running(**provided: Any) -> Observation:
@@ -142,30 +117,8 @@ def test_expired_ca_is_replaced_by_renewed_provided_ca() -> None:
     assert not any(isinstance(step, Apply) for step in steps), "that has expired as well"
 
 
-def reissue_user_ca(*more: x509.ExtensionType, signer: KeyPair = USER_CA) -> KeyPair:
-    """Reissue the provided CA's certificate with this signer and these additional extensions."""
-    own, issuer = load_certificate(USER_CA.cert_pem), load_certificate(signer.cert_pem)
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(own.subject)
-        .issuer_name(issuer.subject)
-        .public_key(own.public_key())
-        .serial_number(own.serial_number)
-        .not_valid_before(own.not_valid_before_utc)
-        .not_valid_after(own.not_valid_after_utc)
-    )
-    for extension in (*(item.value for item in own.extensions), *more):
-        builder = builder.add_extension(extension, critical=True)
-    result = builder.sign(load_key(signer.key_pem), hashes.SHA256())
-    return KeyPair(cert_pem=result.public_bytes(serialization.Encoding.PEM), key_pem=USER_CA.key_pem)
-
-
 LEAF = leaf("peer", peer_leaf(make_applied()))
 NOT_A_CA = KeyPair(cert_pem=LEAF.cert_pem, key_pem=LEAF.key_pem)
-CHAINED = reissue_user_ca(signer=make_ca("peer"))
-LIMITED = reissue_user_ca(
-    x509.NameConstraints(permitted_subtrees=[x509.DNSName("corp.example")], excluded_subtrees=None)
-)
 EXPIRED = generate_ca("old", NOW - timedelta(days=9), timedelta(days=1))
 EARLY = generate_ca("early", NOW + timedelta(days=9))
 

@@ -24,7 +24,8 @@ from support.builders import (
 from support.plans import only_step, plan_for
 from support.records import record_fields
 from support.status import status_for
-from unit.controllers.cluster.operations.test_rollout import apply_next_plan, simulate_restart, sync_objects
+from unit.controllers.cluster.operations.builders import apply_next_plan, sync_objects
+from unit.controllers.cluster.state.builders import restart_with_new_uid
 
 TLS = {"peer": {"mode": "Disabled"}, "client": {"mode": "Disabled"}}
 
@@ -61,17 +62,6 @@ def applied_up_to(observed: Observation, index: int, *members: str) -> Observati
         status = replace(item.status, raft_index=index, raft_applied_index=index)
         observed = with_answer(observed, member, replace(item, status=status))
     return observed
-
-
-def restart_with_new_uid(observed: Observation, member: str) -> Observation:
-    """Restart the member, give its pod an unused UID, and let it report the version of its new spec."""
-    uid = f"{observed.objects.pods[member].uid}-next"
-    observed = simulate_restart(observed, member)
-    applied, response = make_state(observed).applied, observed.answers[member]
-    assert response.status is not None
-    status = replace(response.status, version=applied.with_spec_of(applied.hash_of(member)).spec.version)
-    observed = with_answer(observed, member, replace(response, status=status))
-    return edited(observed, "pods", member, lambda manifest: manifest["metadata"].update(uid=uid))
 
 
 def apply_records(observed: Observation) -> Observation:

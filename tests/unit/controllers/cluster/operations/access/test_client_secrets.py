@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.clients.kube.errors import Conflict, Forbidden, KubeError, Unavailable
 from etcd_operator.controllers.cluster.execute.executor import ClusterExecutor
 from etcd_operator.controllers.cluster.operations.common.steps import (
@@ -20,13 +19,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import (
     Step,
 )
 from etcd_operator.controllers.cluster.operations.order import RULES
-from etcd_operator.controllers.cluster.resources.secrets import client_copy, named_client_leaf
-from etcd_operator.controllers.cluster.state.observation import (
-    NamespacedName,
-    Observation,
-    ObservedClientSecrets,
-    copy_write,
-)
+from etcd_operator.controllers.cluster.state.observation import Observation, ObservedClientSecrets, copy_write
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Secret
@@ -34,62 +27,22 @@ from etcd_operator.core.pki.inspection import inspect
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.rejections import FailedWrites, Rejection
 from etcd_operator.core.steps import MergePatch
-from support.builders import (
-    NAMES,
-    UID,
-    edited,
-    leaf_secret,
-    live,
-    make_applied,
-    make_ca,
-    make_state,
-    observation,
-    with_object,
-    with_spec,
-    without,
-)
+from support.builders import NAMES, UID, edited, make_ca, make_state, observation, with_object, with_spec, without
 from support.fakes.context import make_context
 from support.manifests import secret_data
 from support.plans import only_step, plan_for
 from support.status import progressing_condition
+from unit.controllers.cluster.operations.access.builders import (
+    COPY_KEY,
+    SHOP,
+    current_copy,
+    namespace,
+    source,
+    unowned_copy,
+    with_clients,
+)
 
-DESIRED = make_applied()
 WEB: dict[str, Any] = {"name": "web"}
-SHOP: dict[str, Any] = {"name": "web", "namespaces": ["shop"]}
-COPY_KEY: NamespacedName = ("shop", "ns.a-client-web")
-
-
-def namespace(accepts: str = "ns", **metadata: Any) -> Manifest:
-    return {"kind": "Namespace", "metadata": {"name": "shop", "labels": {n.ACCEPTS_CLIENTS: accepts}, **metadata}}
-
-
-def source(client: str = "web", *, days: int = 1) -> Manifest:
-    """Build a client's Secret in the cluster's namespace."""
-    return leaf_secret(DESIRED, named_client_leaf(DESIRED, ClientAccess(name=client)), days=days)
-
-
-def with_clients(*clients: dict[str, Any], has_finalizer: bool = False, **cross_namespace: Any) -> Observation:
-    """Build a cluster whose clients have their local Secrets. Extra arguments describe the other namespaces."""
-    observed = with_spec(observation(), clients=list(clients))
-    for item in clients:
-        observed = with_object(observed, "secrets", source(item["name"]))
-    finalizers = (n.CLIENT_COPIES_FINALIZER,) if has_finalizer else ()
-    metadata = observed.cluster.metadata.model_copy(update={"finalizers": finalizers, "resource_version": "7"})
-    cluster = observed.cluster.model_copy(update={"metadata": metadata})
-    return replace(
-        observed,
-        cluster=cluster,
-        client_secrets=ObservedClientSecrets(**{"namespaces": {"shop": KubeObject(namespace())}, **cross_namespace}),
-    )
-
-
-def current_copy(**metadata: Any) -> Manifest:
-    """Build an up-to-date copy of the client's Secret."""
-    return live(client_copy(DESIRED, "web", "shop", secret_data(source())), **metadata)
-
-
-def unowned_copy(annotations: dict[str, str] | None = None) -> Manifest:
-    return current_copy(annotations=annotations or {})
 
 
 def progressing_text(observed: Observation) -> str:

@@ -45,7 +45,7 @@ from support import given
 from support.builders import EARLIER, NAMES, TLS_OFF, live, make_applied, make_ca, with_object
 from support.guards import HEALTHY, Change, assert_causes, assert_prevents, cases, state_with, steps_of, written
 from support.proxies import proxied
-from unit.controllers.cluster.operations.access.test_client_secrets import (
+from unit.controllers.cluster.operations.access.builders import (
     COPY_KEY,
     SHOP,
     current_copy,

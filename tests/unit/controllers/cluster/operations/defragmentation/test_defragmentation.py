@@ -12,29 +12,12 @@ from etcd_operator.controllers.cluster.operations.defragmentation.runs import De
 from etcd_operator.controllers.cluster.state.observation import Observation, RequestResult
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.kube.names import DEFRAGMENT
-from support.builders import NOW, annotated, down, make_state, observation, with_answer, with_pod, with_spec
+from support.builders import NOW, annotated, down, make_state, with_answer, with_pod, with_spec
 from support.plans import only_step, plan_for
 from support.status import progressing_condition, status_for, with_reported_status
+from unit.controllers.cluster.operations.defragmentation.builders import MI, cluster, with_reports
 
-MI = 2**20
 CLOSED_WINDOW = {"window": {"schedule": "0 2 * * *"}}
-
-
-def with_reports(observed: Observation, *members: str, **changes: Any) -> Observation:
-    """Change the status responses of these members, or of all."""
-    answers = dict(observed.answers)
-    for name in members or answers:
-        report = answers[name].status
-        assert report is not None
-        answers[name] = replace(answers[name], status=replace(report, **changes))
-    return replace(observed, answers=answers)
-
-
-def cluster(size: int = 1700, in_use: int = 500, *, recorded: dict[str, Any] | None = None, **spec: Any) -> Observation:
-    """Build a cluster with these sizes in MiB. By default, its space has been unused for an hour."""
-    status = {"fragmentedSince": NOW - timedelta(hours=1), **(recorded or {})}
-    observed = observation(status={"phase": "Ready", "observedGeneration": 1, "defragmentation": status}, **spec)
-    return with_reports(observed, db_size=size * MI, db_size_in_use=in_use * MI)
 
 
 def with_request(observed: Observation, value: str | None = "1") -> Observation:

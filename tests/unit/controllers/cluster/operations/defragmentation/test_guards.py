@@ -15,7 +15,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from support import given
 from support.builders import NOW, make_state, with_pod
 from support.guards import Change, assert_causes, assert_prevents, cases, state_with
-from unit.controllers.cluster.operations.defragmentation.test_defragmentation import cluster
+from unit.controllers.cluster.operations.defragmentation.builders import cluster
 
 RUNNING = given.cluster(cluster) + given.status(defragmentation=defragmentation_status(make_state(cluster())))
 

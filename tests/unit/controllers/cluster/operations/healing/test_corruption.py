@@ -1,6 +1,5 @@
 """Tests for handling etcd's CORRUPT alarm."""
 
-from collections.abc import Mapping
 from dataclasses import replace
 
 import pytest
@@ -17,25 +16,11 @@ from etcd_operator.controllers.cluster.operations.gates import Action, Blocker, 
 from etcd_operator.controllers.cluster.operations.healing.corruption import disarm_stale_alarms
 from etcd_operator.controllers.cluster.operations.rollout.restart import restart_blocker
 from etcd_operator.controllers.cluster.state.observation import Observation
-from etcd_operator.core.etcd.model import Alarm, AlarmKind, KeyHash, MemberList
-from support.builders import answer, down, make_applied, make_state, member_list, observation
+from etcd_operator.core.etcd.model import Alarm, AlarmKind, KeyHash
+from support.builders import down, make_applied, make_state, member_list
 from support.plans import only_step, plan_for
 from support.status import available_condition, degraded_condition, status_for
-
-RIGHT, WRONG = KeyHash(revision=9, hash=1, compact_revision=3), KeyHash(revision=9, hash=2, compact_revision=3)
-
-
-def with_alarms(
-    hashes: Mapping[str, KeyHash], *errors: str, listed: MemberList | None = None, **spec: str
-) -> Observation:
-    """Build a cluster in which every member reports these alarms."""
-    applied = make_applied(**spec)
-    answers = {name: answer(applied, name, listed=listed, errors=errors) for name in applied.members}
-    return replace(observation(**spec), answers=answers, hashes=hashes)  # type: ignore[arg-type]
-
-
-def alarm_for(member: int, kind: str = "CORRUPT") -> str:
-    return f"memberID:{0x10 + member} alarm:{kind} "
+from unit.controllers.cluster.operations.healing.builders import ONE_DIFFERS, RIGHT, WRONG, alarm_for, with_alarms
 
 
 def alarm_message(observed: Observation) -> str:
@@ -49,9 +34,6 @@ def alarm_message(observed: Observation) -> str:
     )
     assert status_for(state).phase == "Unavailable"
     return available_condition(state).message
-
-
-ONE_DIFFERS = {"a-0": RIGHT, "a-1": WRONG, "a-2": RIGHT}
 
 
 def test_member_is_removed_when_hashes_confirm_alarm() -> None:

@@ -33,22 +33,20 @@ from support import given
 from support.builders import NAMES, NOW, make_ca, terminated, with_pod
 from support.guards import Change, assert_causes, assert_prevents, cases
 from support.lists import with_learners
-from unit.controllers.cluster.operations.healing.test_corruption import (
+from unit.controllers.cluster.operations.healing.builders import (
+    ABANDONED_MARK,
+    NODE_GONE,
     ONE_DIFFERS,
     RIGHT,
     WRONG,
     alarm_for,
-    with_alarms,
-)
-from unit.controllers.cluster.operations.healing.test_replacement import (
-    ABANDONED_MARK,
-    NODE_GONE,
     hung_in_second_pod,
     with_abandoned_member,
+    with_alarms,
     with_unhealthy_interval,
     with_unhealthy_member,
 )
-from unit.controllers.cluster.operations.membership.test_changes import with_running_learners
+from unit.controllers.cluster.operations.membership.builders import with_running_learners
 
 HUNG = given.edit(with_unhealthy_member)
 OVERDUE = given.edit(hung_in_second_pod) + given.edit(with_unhealthy_interval)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.api.cluster.status import ClusterInternal, EtcdClusterStatus
+from etcd_operator.api.cluster.status import ClusterInternal
 from etcd_operator.controllers.cluster.operations.common.steps import (
     Annotate,
     Apply,
@@ -27,7 +27,7 @@ from etcd_operator.controllers.cluster.operations.membership.changes import add_
 from etcd_operator.controllers.cluster.state.ca import Phase
 from etcd_operator.controllers.cluster.state.observation import NodeAvailability, Observation, Placement
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Member, MemberList, hex_id
+from etcd_operator.core.etcd.model import MemberList
 from etcd_operator.core.kube import names as n
 from support.builders import (
     EARLIER,
@@ -37,73 +37,39 @@ from support.builders import (
     down,
     edited,
     leaderless,
-    live,
     make_applied,
     make_state,
     no_response,
     observation,
     terminated,
     with_answer,
-    with_object,
     with_pod,
     with_spec,
 )
 from support.plans import only_step, plan_for
 from support.status import degraded_condition, status_for
-from unit.controllers.cluster.operations.test_rollout import (
+from unit.controllers.cluster.operations.builders import (
     OPTIONS,
     apply_next_plan,
     simulate_restart,
     sync_objects,
     template,
 )
-from unit.controllers.cluster.operations.tls import test_ca_rotation
-from unit.controllers.cluster.operations.tls.test_ca_rotation import in_phase, with_phase_applied
-
-DESIRED = make_applied()
-LONG_AGO = NOW - timedelta(hours=1)
-ABANDONED_MARK = "11/uid-Pod-a-1"
-NODE_NOT_READY = Placement(
-    volume="pv-a-1",
-    uid="uid-pv",
-    volume_node_state=NodeAvailability.NOT_READY,
-    volume_nodes="n2",
-    pod_node_state=NodeAvailability.NOT_READY,
+from unit.controllers.cluster.operations.healing.builders import (
+    ABANDONED_MARK,
+    ALL_MEMBERS,
+    DESIRED,
+    LONG_AGO,
+    NODE_GONE,
+    NODE_NOT_READY,
+    NODE_READY,
+    hung_in_second_pod,
+    with_abandoned_member,
+    with_unhealthy_interval,
+    with_unhealthy_member,
 )
-NODE_GONE = replace(NODE_NOT_READY, volume_node_state=NodeAvailability.GONE, pod_node_state=NodeAvailability.GONE)
-NODE_READY = replace(NODE_NOT_READY, volume_node_state=NodeAvailability.READY, pod_node_state=NodeAvailability.READY)
-
-
-def with_unhealthy_member(
-    observed: Observation, member: str = "a-1", *, place: Placement | None = NODE_READY, **pod: Any
-) -> Observation:
-    """Make a member unresponsive and its pod unready."""
-    observed = with_pod(with_answer(observed, member, no_response()), member, **{"ready": False, **pod})
-    return observed if place is None else replace(observed, placements={**observed.placements, member: place})
-
-
-def with_unhealthy_interval(
-    observed: Observation, member: str = "a-1", *, since: datetime = LONG_AGO, until: datetime = NOW, of: str = ""
-) -> Observation:
-    """Record in the status that the member has been unhealthy for this interval."""
-    listed = next(item for answer in observed.answers.values() if answer.members for item in answer.members.members)
-    assert listed
-    own = next(hex_id(item.id) for item in ALL_MEMBERS if item.name == member)
-    entry = {"name": member, "id": of or own, "unhealthySince": since, "lastUnhealthyTime": until}
-    others = [item for item in observed.cluster.status.members if item.name != member]
-    status = EtcdClusterStatus.model_validate(
-        {**observed.cluster.status.model_dump(by_alias=True), "members": [*others, entry]}
-    )
-    return replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
-
-
-def hung_in_second_pod(observed: Observation, member: str = "a-1", **pod: Any) -> Observation:
-    """Make a member unhealthy in a pod that was created after its timer had begun, as after a restart."""
-    created = (NOW - timedelta(seconds=150)).isoformat()
-    return with_unhealthy_member(observed, member, created=created, **pod)
-
-
-ALL_MEMBERS = next(each.members for each in observation(members=7).answers.values() if each.members).members
+from unit.controllers.cluster.operations.tls import builders as tls_builders
+from unit.controllers.cluster.operations.tls.builders import in_phase, with_phase_applied
 
 
 def timer_interval(observed: Observation, member: str = "a-1") -> tuple[datetime, datetime] | None:
@@ -485,7 +451,7 @@ def test_hung_member_does_not_block_another_replacement() -> None:
 
 
 def test_ca_rotation_does_not_spread_change_to_second_hung_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(test_ca_rotation, "PLAN", make_applied(members=5))
+    monkeypatch.setattr(tls_builders, "PLAN", make_applied(members=5))
     observed = with_phase_applied(observation(members=5), in_phase("client", Phase.TRUST))
     status = observed.cluster.status.model_copy(update={"internal": ClusterInternal(restart_started_at=LONG_AGO)})
     observed = replace(observed, cluster=observed.cluster.model_copy(update={"status": status}))
@@ -528,30 +494,6 @@ def test_member_on_deleted_node_is_kept_if_needed_for_quorum() -> None:
 
 
 # --- cleanup after removal --------------------------------------------------------------------------------------------
-
-
-def with_abandoned_member(
-    placement: Placement = NODE_NOT_READY, *, mark: str = ABANDONED_MARK, **pod: Any
-) -> Observation:
-    """Build a cluster in which a-1 was re-added and has a new config file, but its old pod and claim still exist."""
-    observed = with_unhealthy_member(observation(), place=placement, **pod)
-    joiner = Member(id=0xABC1, name="", peer_urls=(DESIRED.peer_url("a-1"),), is_learner=True)
-    others = tuple(item for item in ALL_MEMBERS[:3] if item.name != "a-1")
-    listed = MemberList(cluster_id=int(DESIRED.cluster_id, 16), members=(*others, joiner))
-    answers = {name: replace(item, members=listed) if item.members else item for name, item in observed.answers.items()}
-    observed = replace(observed, answers=answers)
-    observed = annotated(observed, "claims", "data-a-1", abandoned_member=mark)
-    for _ in range(3):
-        steps = plan_for(observed).steps
-        kinds = {
-            "ConfigMap": "config_maps",
-            "StatefulSet": "stateful_sets",
-            "PodDisruptionBudget": "disruption_budgets",
-        }
-        for step in steps:
-            if isinstance(step, Apply):
-                observed = with_object(observed, kinds[step.manifest["kind"]], live(step.manifest))
-    return observed
 
 
 @pytest.mark.parametrize("place", [NODE_NOT_READY, NODE_GONE])

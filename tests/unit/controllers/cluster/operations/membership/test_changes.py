@@ -31,7 +31,6 @@ from support.builders import (
     NOW,
     annotated,
     answer,
-    claim,
     down,
     edited,
     leaderless,
@@ -50,20 +49,15 @@ from support.builders import (
 )
 from support.lists import ADDED_MEMBER_ID_BASE, reported_member_list, with_learners, without_member
 from support.plans import apply_plans, only_step, plan_for
+from unit.controllers.cluster.operations.membership.builders import (
+    GUARD_ERROR,
+    learner,
+    scaled_to_one,
+    with_running_learners,
+    without_data,
+)
 
-GUARD_ERROR = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
 LOG_LOST_ERROR = '{"level":"panic","msg":"tocommit(9) is out of range [lastIndex(3)]. Was the raft log corrupted?"}'
-
-
-def learner(name: str, *, applied: int = 100) -> MemberProbe:
-    result = answer(
-        make_applied(),
-        "a-0",
-        member_id=ADDED_MEMBER_ID_BASE + NAMES.members(7).index(name),
-        is_learner=True,
-        raft_applied_index=applied,
-    )
-    return replace(result, members=None, linearizable=False)
 
 
 # --- scaling up -------------------------------------------------------------------------------------------------------
@@ -176,35 +170,6 @@ def test_rejected_membership_change_does_not_block_other_rules() -> None:
 # --- promotion --------------------------------------------------------------------------------------------------------
 
 
-def with_running_learners(*, applied: int = 100, refreshed: bool = True) -> Observation:
-    """Build a cluster in which a-3 and a-4 are running learners with the bootstrap guard in their config files."""
-    observed = with_learners(with_spec(observation(), members=5), "a-3", "a-4", started=True)
-    for name in ("a-3", "a-4"):
-        observed = with_answer(observed, name, learner(name, applied=applied))
-        fields = {**observed.objects.pods["a-0"].annotations, n.BOOTSTRAP_GUARD: ""}
-        observed = with_object(observed, "pods", pod(name, annotations=fields))
-        observed = with_object(observed, "claims", learner_claim(name))
-    observed = apply_plans(observed)
-    if refreshed:
-        for name in ("a-3", "a-4"):
-            observed = annotated(
-                observed, "pods", name, bootstrap_guard=make_state(observed).applied.bootstrap_guard_marker(name)
-            )
-    for name in NAMES.members(5):
-        observed = annotated(observed, "claims", f"data-{name}", members=",".join(NAMES.members(5)))
-    return observed
-
-
-def learner_claim(name: str) -> Manifest:
-    own = hex_id(ADDED_MEMBER_ID_BASE + NAMES.members(7).index(name))
-    marks = {n.MEMBER_ID: own, n.DIRECTORY_ID_ANNOTATION: own}
-    manifest = claim(replace(make_applied(), members=NAMES.members(5)), name)
-    return {
-        **manifest,
-        "metadata": {**manifest["metadata"], "annotations": {**manifest["metadata"]["annotations"], **marks}},
-    }
-
-
 def test_caught_up_learner_is_promoted() -> None:
     step = only_step(with_running_learners())
     assert isinstance(step, PromoteMember)
@@ -303,15 +268,6 @@ def test_unconfirmed_lists_change_nothing() -> None:
     assert plan_for(observed).steps == ()
 
 
-def scaled_to_one(policy: str, **spec: Any) -> Observation:
-    """Build a cluster that was scaled from three members to one."""
-    observed = without_member(with_spec(observation(storage={"deletionPolicy": policy}, **spec), members=1), "a-2")
-    observed = without_member(observed, "a-1")
-    observed = replace(observed, answers={"a-0": observed.answers["a-0"]})
-    observed = without(apply_plans(observed), "pods", "a-1", "a-2")
-    return annotated(observed, "claims", "data-a-0", members="a-0")
-
-
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
 def test_the_volume_of_a_removed_member_follows_the_policy(policy: str) -> None:
     plan = plan_for(scaled_to_one(policy))
@@ -336,12 +292,6 @@ def test_removed_members_claim_is_kept_until_old_data_expires() -> None:
 
 
 # --- replacing --------------------------------------------------------------------------------------------------------
-
-
-def without_data(message: str = GUARD_ERROR) -> Observation:
-    """Make a-1 exit with a message that indicates missing or unusable data."""
-    observed = with_pod(observation(), "a-1", state=terminated(message), ready=False)
-    return with_answer(observed, "a-1", None)
 
 
 @pytest.mark.parametrize("message", [GUARD_ERROR, LOG_LOST_ERROR])

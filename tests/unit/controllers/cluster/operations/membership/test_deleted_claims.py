@@ -27,13 +27,7 @@ from support.builders import (
 )
 from support.plans import plan_for
 from support.status import status_for
-from unit.controllers.cluster.operations.test_rollout import (
-    BAD_FILE,
-    OPTIONS,
-    apply_next_plan,
-    led_by,
-    with_recreated_pod,
-)
+from unit.controllers.cluster.operations.builders import BAD_FILE, OPTIONS, apply_next_plan, led_by, with_recreated_pod
 
 DELETED = "PersistentVolumeClaim data-{0} was deleted, so its data is lost when pod {0} terminates. "
 

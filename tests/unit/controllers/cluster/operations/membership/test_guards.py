@@ -24,7 +24,7 @@ from support import given
 from support.builders import NOW, answer, make_applied, member_list, observation, terminated, with_pod
 from support.guards import Change, assert_causes, assert_prevents, cases, steps_of
 from support.lists import with_learners, without_member
-from unit.controllers.cluster.operations.membership.test_changes import with_running_learners, without_data
+from unit.controllers.cluster.operations.membership.builders import with_running_learners, without_data
 
 LEARNERS = given.cluster(with_running_learners)
 ONE_LEARNER = LEARNERS + given.edit(without_member, "a-4")

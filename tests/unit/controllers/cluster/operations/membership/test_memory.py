@@ -44,23 +44,10 @@ from support.builders import (
 )
 from support.plans import only_step, plan, plan_for
 from support.status import available_condition, progressing_condition, status_for, with_reported_status
+from unit.controllers.cluster.operations.membership.builders import MEMORY, in_memory
 
-MEMORY = {"medium": "Memory", "size": "512Mi"}
 GUARD_ERROR = '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls: no answer"}'
 NEW_ID = 0xABC
-
-
-def in_memory(**spec: Any) -> Observation:
-    """Build a cluster in steady state whose member records hold the pod UIDs."""
-    observed = without(observation(storage=MEMORY, **spec), "claims")
-    for step in plan_for(observed).steps:
-        assert isinstance(step, Apply)
-        observed = with_object(observed, "config_maps", live(step.manifest))
-    for step in plan_for(observed).steps:
-        assert isinstance(step, Apply)
-        observed = with_object(observed, "stateful_sets", live(step.manifest))
-    assert plan_for(observed).rule == "steady_state"
-    return observed
 
 
 def with_new_pods(observed: Observation, *members: str) -> Observation:

@@ -20,7 +20,7 @@ from support import given
 from support.builders import EARLIER, NAMES, NOW, make_applied, member_list, pod, terminated, with_object
 from support.guards import Change, assert_causes, assert_prevents, cases, steps_of, written
 from support.helpers import agent_result
-from unit.controllers.cluster.operations.recovery.test_force_new_cluster import (
+from unit.controllers.cluster.operations.recovery.builders import (
     LOSS,
     LOSS_ID,
     SINCE,

@@ -32,16 +32,16 @@ from etcd_operator.core.kube.timestamps import timestamp
 from support import given
 from support.builders import EARLIER, NAMES, NOW, make_applied, with_pod
 from support.guards import HEALTHY, Change, assert_causes, assert_prevents, cases, state_with, steps_of, written
-from support.helpers import agent_result
-from unit.controllers.cluster.operations.restore.test_rollback import rolling_back
-from unit.controllers.cluster.operations.restore.test_staging import (
-    FETCH_RESULT,
+from unit.controllers.cluster.operations.restore.builders import (
+    STAGED,
+    downloaded,
     keys,
     restored,
+    rolling_back,
     shutdown_in_progress,
     staging_in_progress,
+    stops_members,
     with_former_data,
-    with_pod_result,
     with_restore_request,
     with_rollback_request,
 )
@@ -51,23 +51,10 @@ def request(**fields: Any) -> Change:
     return given.edit(with_restore_request, **fields)
 
 
-def downloaded(*members: str, **result: Any) -> Change:
-    results = (
-        given.edit(with_pod_result, NAMES.staging_pod(member), agent_result(FETCH_RESULT | result))
-        for member in members or NAMES.members(3)
-    )
-    return sum(results, HEALTHY)
-
-
-def stops_members(state: ClusterState) -> bool:
-    return written(stage_restore(state), "restore").get("phase") == "Stopping"
-
-
 def switched(state: ClusterState) -> Manifest:
     return written(cut_over_to_restored_data(state), "restored")
 
 
-STAGED = given.cluster(staging_in_progress) + downloaded()
 STOPPED = given.cluster(shutdown_in_progress) + given.missing("pods")
 ROLLBACK = (
     given.cluster(with_former_data) + given.record("restored", phase="Completed") + given.edit(with_rollback_request)

@@ -7,18 +7,23 @@ from typing import Any
 
 import pytest
 
-from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete
+from etcd_operator.controllers.cluster.operations.common.steps import Delete
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.warning_events import WarningEvent
-from support.builders import NOW, live, observation, with_object, with_spec, without
+from support.builders import NOW, observation, with_object, with_spec, without
 from support.encryption import containers_with_secret
 from support.helpers import agent_error, agent_result, status_with_sidecar
 from support.merge_patch import merged
 from support.plans import only_step, plan_for
-from unit.controllers.cluster.operations.restore.test_staging import (
+from unit.controllers.cluster.operations.restore.builders import (
     FETCH_RESULT,
+    LOCATION,
+    READY,
+    RELAY,
+    STAGING_PODS,
+    apply_objects,
     apply_record,
     progress,
     staging_in_progress,
@@ -26,23 +31,11 @@ from unit.controllers.cluster.operations.restore.test_staging import (
     with_restore_request,
 )
 
-LOCATION = {"store": {"volume": {"claimName": "backups"}}, "name": "old"}
-RELAY, STAGING_PODS = "a-restore-relay", ("a-0-restore", "a-1-restore", "a-2-restore")
-READY = {"phase": "Running", "podIP": "10.0.9.9", "conditions": [{"type": "Ready", "status": "True"}]}
-
 
 def with_relay(**differs: Any) -> Observation:
     """Build a restore whose relay pod exists, with the arguments merged into that pod."""
     observed = staging_in_progress(location=LOCATION)
     return with_object(observed, "other_pods", merged(observed.objects.other_pods[RELAY].raw, differs))
-
-
-def apply_objects(observed: Observation, kind: str) -> Observation:
-    """Apply the current plan, whose objects must all be of this kind."""
-    for step in plan_for(observed).steps:
-        assert isinstance(step, Apply)
-        observed = with_object(observed, kind, live(step.manifest))
-    return observed
 
 
 def download_in_progress() -> Observation:

@@ -15,16 +15,19 @@ from etcd_operator.core.helper.protocol import REVISION_VARIABLE
 from support.builders import with_object
 from support.helpers import agent_error, agent_result
 from support.merge_patch import merged
-from unit.controllers.cluster.operations.restore.test_relay import LOCATION as VOLUME_LOCATION
-from unit.controllers.cluster.operations.restore.test_relay import READY, RELAY, STAGING_PODS, apply_objects
-from unit.controllers.cluster.operations.restore.test_staging import (
+from unit.controllers.cluster.operations.restore.builders import (
     FETCH_RESULT,
+    READY,
+    RELAY,
+    STAGING_PODS,
     STORE,
+    apply_objects,
     apply_record,
     progress,
     staging_in_progress,
     with_pod_result,
 )
+from unit.controllers.cluster.operations.restore.builders import LOCATION as VOLUME_LOCATION
 
 REVISION = {"name": REVISION_VARIABLE, "value": "40"}
 

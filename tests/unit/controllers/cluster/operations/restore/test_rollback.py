@@ -11,31 +11,13 @@ from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Pod
-from support.builders import BOOTSTRAP_TIME, annotated, live, with_object
+from support.builders import annotated, live, with_object
 from support.helpers import agent_result
 from support.plans import plan_for
 from support.records import record_fields
-from unit.controllers.cluster.operations.restore.test_staging import (
-    apply_record,
-    progress,
-    restored,
-    with_rollback_request,
-)
+from unit.controllers.cluster.operations.restore.builders import apply_record, progress, rolling_back
 
-RETAINED_DIRECTORIES = ("a-0/before", "a-1/before", "a-2/before")
 LogEnd = tuple[int, int]
-
-
-def rolling_back(*lost: str) -> Observation:
-    """Build a started rollback. The `lost` members no longer have their pre-restore data."""
-    observed = restored(
-        phase="Completed", retained_directories=RETAINED_DIRECTORIES, revision_before=30, version="3.7.2"
-    )
-    for member in ("a-0", "a-1", "a-2"):
-        observed = annotated(
-            observed, "claims", f"data-{member}", old_data="" if member in lost else f"before={BOOTSTRAP_TIME}"
-        )
-    return apply_record(with_rollback_request(observed))
 
 
 def with_log_results(observed: Observation, **ends: LogEnd | None) -> Observation:

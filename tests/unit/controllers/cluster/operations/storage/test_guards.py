@@ -35,14 +35,16 @@ from support import given
 from support.builders import NAMES, NOW, etcd_cluster, make_applied, member_list, observation, with_object
 from support.guards import Change, assert_causes, assert_prevents, cases, state_with, steps_of
 from support.lists import without_member
-from unit.controllers.cluster.operations.membership.test_changes import scaled_to_one, with_running_learners
-from unit.controllers.cluster.operations.storage.test_expansion import (
+from unit.controllers.cluster.operations.membership.builders import scaled_to_one, with_running_learners
+from unit.controllers.cluster.operations.storage.builders import (
+    OLD,
+    YOUNG,
     larger,
     unexpandable,
     with_new_stateful_set,
+    with_old_directories,
     with_resized_claims,
 )
-from unit.controllers.cluster.operations.storage.test_retention import OLD, YOUNG, with_old_directories
 
 UNEXPANDABLE = given.cluster(unexpandable)
 REMOVED = UNEXPANDABLE + given.edit(without_member, "a-1")

@@ -33,17 +33,8 @@ from support.builders import (
     with_spec,
 )
 from support.plans import only_step, plan_for
-from unit.controllers.cluster.operations.storage import test_expansion as growth
-
-WEEK = timedelta(hours=168)
-OLD = f"before={timestamp(NOW - WEEK)}"
-YOUNG = f"young={timestamp(NOW - WEEK + timedelta(seconds=1))}"
-
-
-def with_old_directories(observed: Observation, *entries: str, member: str = "a-1") -> Observation:
-    """Record old data on a member's claim and set the image for the cleanup pod."""
-    observed = annotated(observed, "claims", f"data-{member}", old_data=",".join(entries))
-    return replace(observed, agent_image="operator:1")
+from unit.controllers.cluster.operations.storage import builders as growth
+from unit.controllers.cluster.operations.storage.builders import OLD, WEEK, YOUNG, with_old_directories
 
 
 def with_cleanup_pod(

@@ -46,16 +46,18 @@ from support.builders import EARLIER, NAMES, NOW, leaf, live, make_applied, make
 from support.guards import Change, assert_causes, assert_prevents, cases, steps_of
 from support.merge_patch import merged
 from support.plans import plan
-from unit.controllers.cluster.operations.test_order import with_old_client_ca
-from unit.controllers.cluster.operations.tls.test_ca_rotation import (
+from unit.controllers.cluster.operations.builders import with_old_client_ca
+from unit.controllers.cluster.operations.tls.builders import (
+    LONG_AFTER,
     NEW_CA,
     after_trust_phase,
     in_phase,
     with_ca,
+    with_cached_cas,
+    with_corrupt_field,
     with_handshakes,
 )
-from unit.controllers.cluster.operations.tls.test_issuance import LONG_AFTER, with_cached_cas, with_corrupt_field
-from unit.controllers.cluster.state.test_provided_ca import CHAINED, LIMITED, PROVIDED, USER_CA, with_provided_ca
+from unit.controllers.cluster.state.builders import CHAINED, LIMITED, PROVIDED, USER_CA, with_provided_ca
 
 ISSUER = IssuerReference(name="corp", kind="ClusterIssuer")
 RESERVATION = CAReservation(side="client", public_key=public_key_digest(USER_CA.cert_pem), state="Requested")

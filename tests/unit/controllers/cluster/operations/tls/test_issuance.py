@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any
 
 import pytest
 
@@ -23,7 +22,6 @@ from support.builders import (
     NAMES,
     NOW,
     TLS_OFF,
-    edited,
     leaf_secret,
     live,
     make_applied,
@@ -37,6 +35,7 @@ from support.builders import (
     without,
 )
 from support.manifests import secret_data
+from unit.controllers.cluster.operations.tls.builders import LONG_AFTER, with_cached_cas, with_corrupt_field
 
 DESIRED = make_applied()
 
@@ -57,19 +56,6 @@ def step_summaries(observed: Observation) -> list[str]:
             case Apply():
                 result.append(f"restore {step.manifest['metadata']['name']}")
     return result
-
-
-def with_corrupt_field(observed: Observation, name: str, key: str) -> Observation:
-    def edit(manifest: dict[str, Any]) -> None:
-        manifest["data"][key] = "AAAA"
-
-    return edited(observed, "secrets", name, edit)
-
-
-def with_cached_cas(observed: Observation) -> Observation:
-    return replace(
-        observed, cached_secrets={name: observed.objects.secrets[name] for name in ("a-peer-ca", "a-client-ca")}
-    )
 
 
 def test_nothing_is_issued_in_steady_state() -> None:
@@ -240,9 +226,6 @@ def test_untrusted_cached_ca_is_not_restored() -> None:
 
 def test_new_ca_is_issued_if_its_certificates_are_also_gone() -> None:
     assert step_summaries(without(observation(), "secrets", "a-peer-ca", "a-peer")) == ["authority peer"]
-
-
-LONG_AFTER = NOW + timedelta(days=3660)
 
 
 def test_expired_ca_is_replaced_immediately() -> None:
