@@ -1,12 +1,12 @@
 """Checks from a node whether its API server can safely switch to the target etcd.
 
-The current etcd is the one that the API server uses now, and the target is the one that it should use. The
-ApiServerBinding controller applies the same rules to a Deployment or StatefulSet (see `core.apiserver.etcd_checks`).
-The difference is that the API servers of a kubeadm cluster cannot all be stopped during the switch.
+The API server uses the *current* etcd now, and the binding points it to the *target* etcd. The ApiServerBinding
+controller applies the same rules to a Deployment or StatefulSet (see `core.apiserver.etcd_checks`). The difference is
+that the API servers of a kubeadm cluster cannot all be stopped during the switch.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
 from etcd_operator.agent.apiserver.node_files import NodeFiles
@@ -48,16 +48,14 @@ class PreflightProbe:
     current_errors: Mapping[str, str] = field(default_factory=dict)
     comparison: Comparison | None = None
 
-    @property
-    def same_cluster(self) -> bool:
-        """Whether both the target and the current etcd responded, and all endpoints report the same cluster ID."""
-        return (
-            bool(self.target_ids and self.current_ids)
-            and len({*self.target_ids.values(), *self.current_ids.values()}) == 1
-        )
+    def is_same_keyspace(self, current: StorageConfig, target: StorageConfig) -> bool:
+        """Whether both sides responded, all endpoints report the same cluster ID, and the key prefixes are equal."""
+        have_responded = bool(self.target_ids and self.current_ids)
+        ids = {*self.target_ids.values(), *self.current_ids.values()}
+        return have_responded and len(ids) == 1 and current.prefix == target.prefix
 
 
-#: Probes the target etcd. If it responds and a current etcd is given, also probes that one and compares their keys.
+#: Probes the target etcd. If it responds and a current etcd is given, probes both and compares their keys.
 EtcdProber = Callable[[StorageConfig, StorageConfig | None], PreflightProbe]
 
 
@@ -68,19 +66,23 @@ def probe_etcd(target: StorageConfig, current: StorageConfig | None) -> Prefligh
 
 async def _probe_etcd(target: StorageConfig, current: StorageConfig | None) -> PreflightProbe:
     async with EtcdClient() as etcd:
-        (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), check_read_access(etcd, target))
-        errors = id_errors | {server: problem for server, problem in read_errors.items() if problem}
-        probe = PreflightProbe(target_errors=errors, target_ids=ids)
-        if current is None or len(errors) == len(target.servers):
+        probe = await _probe_target(etcd, target)
+        if current is None or len(probe.target_errors) == len(target.servers):
             return probe
-        current_ids, problems = await cluster_ids(etcd, current)
-        probe = replace(probe, current_ids=current_ids, current_errors=problems)
-        if errors or not current_ids or (probe.same_cluster and current.prefix == target.prefix):
+        current_ids, current_errors = await cluster_ids(etcd, current)
+        probe = replace(probe, current_ids=current_ids, current_errors=current_errors)
+        if probe.target_errors or not current_ids or probe.is_same_keyspace(current, target):
             return probe
         comparison = await compare_keyspaces(
             etcd, current=current, desired=target, timeout_seconds=COMPARISON_TIMEOUT_SECONDS
         )
         return replace(probe, comparison=comparison)
+
+
+async def _probe_target(etcd: EtcdClient, target: StorageConfig) -> PreflightProbe:
+    (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), check_read_access(etcd, target))
+    errors = id_errors | {server: problem for server, problem in read_errors.items() if problem}
+    return PreflightProbe(target_errors=errors, target_ids=ids)
 
 
 def check_switch(
@@ -92,23 +94,28 @@ def check_switch(
     """
     target = replace(storage_config(task, desired), tls=identity)
     configured = storage_config(task, pod)
-    same_prefix = configured.prefix == target.prefix
-    trusted = same_prefix and _is_already_bound(task, pod, configured.servers)
-    current = None
-    if configured.servers and not task.allow_different_data:
-        try:
-            current = storage_config_with_tls(task, pod, files)
-        except RefusedError:
-            if not trusted:
-                raise
+    is_bound = _is_already_bound(task, pod, configured, target)
+    current = _etcd_to_compare(task, pod, files, is_bound=is_bound)
     probe = prober(target, current)
+    same_etcd = probe.is_same_keyspace(configured, target) if probe.current_ids else is_bound
+
     _check_cluster_ids(task.cluster_id, probe.target_ids)
-    assume_same_etcd = trusted and not probe.current_ids
-    same_etcd = assume_same_etcd or (probe.same_cluster and same_prefix)
     _check_reachable(target, probe.target_errors, same_etcd=same_etcd and bool(task.cluster_id))
     if current is not None and not same_etcd:
         _check_same_data(current, probe)
     _check_events_etcd(task, pod, desired, target, prober)
+
+
+def _etcd_to_compare(task: Task, pod: Manifest, files: NodeFiles, *, is_bound: bool) -> StorageConfig | None:
+    """Return the current etcd, or None if its data need not be compared with the target's. Raises `RefusedError`."""
+    if task.allow_different_data or not storage_config(task, pod).servers:
+        return None
+    try:
+        return storage_config_with_tls(task, pod, files)
+    except RefusedError:
+        if is_bound:  # The API server already uses the target, and only its certificate files are unreadable.
+            return None
+        raise
 
 
 def _check_events_etcd(task: Task, pod: Manifest, desired: Manifest, target: StorageConfig, prober: EtcdProber) -> None:
@@ -133,7 +140,7 @@ def check_revert(task: Task, pod: Manifest, desired: Manifest, *, files: NodeFil
     original = storage_config_with_tls(task, desired, files)
     current = storage_config_with_tls(task, pod, files)
     probe = prober(original, current)
-    if probe.same_cluster and original.prefix == current.prefix:
+    if probe.is_same_keyspace(current, original):
         return
     _check_reachable(original, probe.target_errors, same_etcd=False)
     if not probe.current_ids:
@@ -163,7 +170,7 @@ def check_standby(
         )
 
 
-def _is_already_bound(task: Task, pod: Manifest, servers: Collection[str]) -> bool:
+def _is_already_bound(task: Task, pod: Manifest, configured: StorageConfig, target: StorageConfig) -> bool:
     """Return whether this binding already configured the API server for the target etcd.
 
     An unreachable etcd cannot report its cluster ID, and its addresses may have belonged to another cluster. The
@@ -171,7 +178,8 @@ def _is_already_bound(task: Task, pod: Manifest, servers: Collection[str]) -> bo
     """
     bound_by = Pod(pod).annotations.get(BOUND_BY)
     is_ours = bound_by is not None and bound_by == task.annotations.get(BOUND_BY)
-    return bool(task.cluster_id) and is_ours and bool(servers) and set(servers) <= set(task.known_endpoints)
+    has_known_servers = bool(configured.servers) and set(configured.servers) <= set(task.known_endpoints)
+    return bool(task.cluster_id) and is_ours and has_known_servers and configured.prefix == target.prefix
 
 
 def storage_config(task: Task, pod: Manifest) -> StorageConfig:
@@ -187,11 +195,12 @@ def storage_config_with_tls(task: Task, pod: Manifest, files: NodeFiles) -> Stor
         return config
     flags = arguments.flags(container(pod, task.container))
     ca = _read_flag_file(task, pod, "etcd-cafile", flags.get("etcd-cafile", ""), files)
-    cert, key = (  # etcd does not require a client certificate.
-        _read_flag_file(task, pod, flag, flags[flag], files) if flags.get(flag) else None
-        for flag in ("etcd-certfile", "etcd-keyfile")
-    )
-    return replace(config, tls=TLSIdentity(ca=ca, cert=cert, key=key))
+
+    def read_optional(flag: str) -> bytes | None:  # etcd does not require a client certificate.
+        return _read_flag_file(task, pod, flag, flags[flag], files) if flags.get(flag) else None
+
+    identity = TLSIdentity(ca=ca, cert=read_optional("etcd-certfile"), key=read_optional("etcd-keyfile"))
+    return replace(config, tls=identity)
 
 
 def _read_flag_file(task: Task, pod: Manifest, flag: str, path: str, files: NodeFiles) -> bytes:
@@ -221,7 +230,7 @@ def _check_cluster_ids(expected_id: str, ids: Mapping[str, str]) -> None:
 
 
 def _check_reachable(target: StorageConfig, errors: Mapping[str, str], *, same_etcd: bool) -> None:
-    """Require all endpoints to respond. One is enough if the API server already uses this etcd."""
+    """Require all endpoints to respond. A single endpoint is enough if the API server already uses this etcd."""
     if not errors or (same_etcd and len(errors) < len(target.servers)):
         return
     problem = unreachable_problem(errors)

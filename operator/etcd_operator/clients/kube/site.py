@@ -1,9 +1,9 @@
-"""Identifies the *site*, which is the Kubernetes cluster that the operator is installed in.
+"""Identifies the *site*: the Kubernetes cluster that the operator is installed in.
 
-The usual identity is the UID of the namespace kube-system, but an operator with namespaced roles cannot read that.
-Kubernetes creates one ConfigMap in every namespace, so the UID of the one in the operator's namespace serves instead.
-That namespace can be created again, so a backup also names the one in its own namespace. If both have changed, the site
-looks like another one, and a rebuild can ask which data is wanted.
+The usual identifier is the UID of the kube-system namespace, which an operator with namespaced RBAC cannot read. It
+uses the UID of the ConfigMap kube-root-ca.crt in its own namespace instead. The operator's namespace can be recreated,
+so a backup also records the UID from the EtcdCluster's namespace. If both UIDs have changed, the site looks like a
+different one, and a disaster recovery may ask the user to choose a timeline.
 """
 
 from contextlib import suppress
@@ -21,7 +21,7 @@ ROOT_CA_CONFIG_MAP = "kube-root-ca.crt"
 
 
 class Site:
-    """Reads the site's IDs. That of the operator's namespace is cached, because it outlives the process."""
+    """Reads the site IDs. The ID of the operator's namespace is cached: it cannot change while the operator runs."""
 
     def __init__(self, kube: Kube, namespace: str) -> None:
         self._kube = kube
@@ -30,10 +30,9 @@ class Site:
         self._has_warned = False
 
     async def ids_for(self, namespace: str) -> str:
-        """Return the IDs of the operator's namespace and of this one, with a dot between them. Raises `KubeError`.
+        """Return the site IDs of the operator's namespace and of `namespace`, joined by a dot. Raises `KubeError`.
 
-        Each ID has hexadecimal digits. It is omitted if its ConfigMap is missing or forbidden, because that must not
-        prevent a backup.
+        Each ID is hexadecimal. It is omitted if its ConfigMap is missing or forbidden, which must not prevent a backup.
         """
         self._id = self._id or await self._read(self._namespace)
         if not self._id and not self._has_warned:

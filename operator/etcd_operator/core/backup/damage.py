@@ -17,7 +17,7 @@ from etcd_operator.core.steps import SetStatus
 
 
 def staging_failure(progress: RestoreProgress | None, source: RestoreSource) -> Failed | None:
-    """Return the error with which an EtcdCluster has failed to stage this source, if it has."""
+    """Return the error with which an EtcdCluster failed to stage this source, or None."""
     if progress is None or progress.reason is None or progress.backup != source.location.stored_name:
         return None
     return Failed(progress.reason, progress.error or progress.message, retryable=False)
@@ -35,7 +35,7 @@ def shows_damage(failure: Failed, source: RestoreSource) -> bool:
 def mark_damaged(
     raw: Manifest, source: RestoreSource, failure: Failed, finder: CustomResource, now: datetime
 ) -> SetStatus | None:
-    """Return the step for the EtcdBackup that has the source's name, unless it is marked or is another backup."""
+    """Return the step that marks the EtcdBackup, or None if it is not Completed or is a different backup."""
     backup = EtcdBackup.model_validate(raw)
     is_same = backup.spec.store == source.location.store and source.sha256 in (None, backup.status.snapshot_sha256)
     if backup.status.phase != "Completed" or not is_same:

@@ -50,9 +50,9 @@ def is_recreated(backup: EtcdBackup) -> bool:
 
 
 def needs_new_snapshot(backup: EtcdBackup) -> bool:
-    """Return whether the backup guards a change that follows it, so that an earlier snapshot is of no use.
+    """Return whether the backup is a deployment hook or a safety snapshot, for which an earlier snapshot is useless.
 
-    Any other EtcdBackup whose name is in the store may have been applied again from Git, and must stay restorable.
+    Any other EtcdBackup whose name is in the store may have been reapplied by GitOps, and must stay restorable.
     """
     is_hook = any(key in backup.metadata.annotations for key in _HOOK_ANNOTATIONS)
     return is_hook or SAFETY_SNAPSHOT_LABEL in backup.metadata.labels

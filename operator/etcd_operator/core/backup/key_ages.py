@@ -1,10 +1,10 @@
-"""Shows that a backup lacks the keys of an earlier one, even if it has as many keys.
+"""Detects that a backup lacks the keys of an earlier backup, even if the key counts are equal.
 
-etcd stores the revision at which each key was created. Each backup records that revision for a few of its oldest keys.
-If its 16th oldest key was created after an earlier backup, at most 15 keys of that backup are left. Ordinary turnover,
-such as that of pods, spares the oldest keys. Keys with a lease are left out, because they are meant to disappear.
+etcd stores the create revision of each key. Each backup records it for a few of its oldest keys. If its 16th oldest key
+was created after an earlier backup, at most 15 keys of that backup are left. Ordinary churn, such as that of pods, does
+not affect the oldest keys. Keys with a lease are ignored, because they are expected to expire.
 
-A backup of a large cluster reads a sample of the keys, which then stands for all of them.
+A backup of a large cluster reads only a sample of the keys.
 """
 
 from collections.abc import Collection
@@ -35,7 +35,7 @@ class KeyAges:
         return cls(keys=len(create_revisions), oldest_revisions=revisions, sampled=sampled)
 
     def max_keys_from(self, revision: int) -> int | None:
-        """Return how many of the keys that were read can have existed at `revision`, or None if that says nothing."""
+        """Return an upper bound for how many of the keys existed at `revision`, or None if a sample gives none."""
         ranked = zip(RANKS, self.oldest_revisions, strict=False)
         total = None if self.sampled else self.keys
         return next((rank - 1 for rank, created in ranked if created > revision), total)

@@ -1,7 +1,7 @@
-"""Says where the data of an EtcdCluster came from.
+"""Reads the ancestry of an EtcdCluster's data from its status.
 
-A name does not identify data: an EtcdCluster that is deleted with its volumes and applied again is empty. Nor does one
-etcd cluster ID, because every restore, rollback, quorum recovery and migration changes it.
+A name does not identify data: an EtcdCluster that is deleted with its volumes and recreated is empty. A single etcd
+cluster ID does not either, because every restore, rollback, quorum recovery and migration changes it.
 """
 
 from etcd_operator.api.cluster.status import EtcdClusterStatus
@@ -9,7 +9,7 @@ from etcd_operator.core.backup.restore_history import lineage, timeline_id_of
 
 
 def cluster_lineage(status: EtcdClusterStatus) -> frozenset[str]:
-    """Return the `lineage` of an EtcdCluster's present data. It is empty until the bootstrap is recorded."""
+    """Return the `lineage` of an EtcdCluster's current data. It is empty until the bootstrap is recorded."""
     if status.bootstrap is None:
         return frozenset()
     return lineage(status.bootstrap.cluster_id, status.restore_history or ())

@@ -1,7 +1,7 @@
 """The manifest that is stored next to a backup's data.
 
 The manifest is a JSON file that is written after the data. A backup exists only once it has a manifest. If several
-EtcdBackups use the same name in a store, the name belongs to the one whose UID is in the manifest.
+EtcdBackups use the same name in a store, the name belongs to the EtcdBackup whose UID is in the manifest.
 """
 
 import hashlib
@@ -19,7 +19,7 @@ from etcd_operator.core.kube.timestamps import parse_timestamp
 MANIFEST_FORMAT_VERSION: Final = 1
 #: Holds the SHA-256 of the other fields, which detects corruption in the store.
 DIGEST_FIELD: Final = "digest"
-#: In the name of an EtcdKeyRestore's safety snapshot, only an ID follows this.
+#: The name of an EtcdKeyRestore's safety snapshot ends with this infix and an ID.
 KEY_SNAPSHOT_INFIX: Final = "-old-keys-"
 KEY_SNAPSHOT_ID_CHARS: Final = 6
 
@@ -110,7 +110,7 @@ class BackupManifest:
         return Acceptance(timeline_id=self.timeline_id, time=parse_timestamp(self.started_at))
 
     def to_result(self) -> dict[str, Any]:
-        """Return the fields for the agent's termination message. Those that may not fit are omitted."""
+        """Return the fields for the agent's termination message, without the long fields that may not fit."""
         omitted = ("recipients", "history", "schedule")
         result = {name: value for name, value in asdict(self).items() if name not in omitted}
         if self.timeline_id != self.cluster_id:

@@ -1,7 +1,7 @@
-"""Keeps the status of a finished EtcdBackup in line with the store, from which its files can vanish.
+"""Updates the status of a finished EtcdBackup when its files disappear from the store, or reappear.
 
-A missing backup is Failed, so that nothing counts on it. It becomes Completed again if the files return, because a
-deletion can be undone, and a volume can be mounted wrongly.
+A missing backup is Failed, so that retention and restores do not rely on it. It becomes Completed again if the files
+return, because a deletion can be undone, and the wrong volume may have been mounted.
 """
 
 from dataclasses import dataclass
@@ -28,7 +28,7 @@ _COMPLETION_REASONS = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Presence:
-    """What the status of an EtcdBackup has said about its files since a time on the operator's clock."""
+    """Whether an EtcdBackup's status reports its files as present, and since when on the operator's clock."""
 
     fingerprint: str
     is_present: bool
@@ -36,7 +36,7 @@ class Presence:
 
     @classmethod
     def of(cls, backup: EtcdBackup) -> Self | None:
-        """Return None unless the backup is Completed or missing. The files of a terminating one are meant to go."""
+        """Return None unless the backup is Completed or missing, or if it is being deleted along with its files."""
         complete = find_condition(backup.status.conditions, "Complete")
         if complete is None or backup.metadata.deletion_timestamp:
             return None
@@ -47,7 +47,7 @@ class Presence:
         return cls(fingerprint=fingerprint(file), is_present=is_present, since=complete.last_transition_time)
 
     def is_refuted(self, *, is_present: bool, listed_at: datetime) -> bool:
-        """Whether a listing says otherwise. One that began before the status changed proves nothing."""
+        """Whether a store listing contradicts the status. A listing that began before the status changed is stale."""
         return is_present != self.is_present and self.since < listed_at
 
 

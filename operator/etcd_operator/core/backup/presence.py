@@ -1,8 +1,8 @@
-"""Tells the operator which backups a store still has, in few bytes.
+"""A compact encoding that tells the operator which backups are still in a store.
 
-A backup is *present* if a listing shows both its manifest and its data. Its *fingerprint* is a digest of the name of
-its data file. The recorder reports all fingerprints. A backup's pod is given those to look for, and answers with one
-bit for each, because a termination message has little room.
+A backup is *present* if a listing shows both its manifest and its data file. Its *fingerprint* is a digest of the data
+file's name. The recorder reports all fingerprints. A backup pod receives the expected fingerprints and returns a
+bitmask, because a termination message is limited to 4 KiB.
 """
 
 import hashlib

@@ -39,19 +39,19 @@ STALLED_BACKUP_REASONS = (
 
 
 def acceptance_of(backup: EtcdBackup) -> Acceptance | None:
-    """Return the acceptance that the backup has made and stored, if any."""
+    """Return the acceptance that this backup recorded in the store, if any."""
     cluster_id, time = backup.timeline_id, backup.status.started_at
     return Acceptance(timeline_id=cluster_id, time=time) if cluster_id and time and backup.status.accepted else None
 
 
 def accepted_entries(backup: EtcdBackup) -> tuple[str, ...]:
-    """Return the history entries of the backup's own acceptance, and of those that it has stored."""
+    """Return the history entries for the backup's own acceptance, and for the earlier acceptances that it copied."""
     stored = acceptances(split_history(backup.metadata.annotations.get(RESTORE_HISTORY, "")))
     return latest_acceptances(choice.entry for choice in (*stored, acceptance_of(backup)) if choice)
 
 
 def contents_of(backup: EtcdBackup) -> Contents:
-    """Return what an EtcdBackup reports about its data."""
+    """Return the facts about an EtcdBackup's data from its status."""
     ages = backup.status.internal.key_ages
     return Contents(
         name=backup.metadata.name,
@@ -103,7 +103,7 @@ def backup_conditions(
 
     Args:
         is_adopted: An earlier object with this name took the snapshot. The backup is then not Ready either, because
-            whoever waits for it expects a snapshot of the current data.
+            a client that waits for it expects a snapshot of the current data.
     """
     is_complete = phase == "Completed"
     is_ready = is_complete and reason != BackupReason.SOURCE_CORRUPT
@@ -185,14 +185,14 @@ def active_since(cluster: EtcdCluster, now: datetime) -> datetime | None:
 
 
 def describe_inactivity(cluster: EtcdCluster, new_request_at: datetime | None, now: datetime) -> str | None:
-    """Return why a request to change the data must end. Whoever resumes a cluster does not expect to lose data.
+    """Return why a request to replace data must be refused. Resuming a cluster must not trigger a pending restore.
 
     Args:
         new_request_at: When the request was made, if the operator is reading it for the first time. The API server
             records whole seconds, so a request in the second of a resume counts as made before it.
 
     Returns:
-        The predicate of a sentence about the cluster, in the past tense because the status that has it is final.
+        A phrase that follows the cluster's name. It is in the past tense, because it goes into a final status.
     """
     if cluster.spec.hibernation.enabled:  # The members can stop before the status shows that.
         return "had spec.hibernation enabled"

@@ -15,10 +15,10 @@ StatefulSet, the ConfigMap and each PersistentVolumeClaim. In these entries, ID 
 A timeline's ID is the etcd cluster ID, unless a `TimelineStart` has replaced it. PARENT and CHILD are timeline IDs.
 
 Times are Unix seconds. Each backup stores the entries, so they live as long as the data. A cluster that is restored
-from it inherits its ancestors. It also inherits the requests, whose EtcdRestores can return from Git after a disaster.
+from it inherits its ancestors. It also inherits the request IDs, because GitOps can reapply old EtcdRestores.
 
-Only a store has the entries `TIMELINE_ID.SITE/site`. SITE is a Kubernetes cluster that has had that data. It consists
-of IDs with dots between them, each of which exists in no other Kubernetes cluster. See `clients.kube.site`.
+Only a store has the entries `TIMELINE_ID.SITE/site`. SITE identifies a Kubernetes cluster in which the timeline ran.
+It is a dot-separated list of IDs that are unique to that Kubernetes cluster. See `clients.kube.site`.
 """
 
 import re
@@ -38,9 +38,9 @@ SITE_SUFFIX = "/site"
 UNKNOWN_PARENT_PREFIX = "unknown-"
 #: Entries are never evicted. This limit keeps them below the 256 KiB that Kubernetes allows for annotations.
 MAX_HISTORY_ENTRIES = 2000
-#: Each backup passes on this many acceptances from the annotations of earlier ones.
+#: Each backup copies up to this many acceptances from the annotations of earlier EtcdBackups.
 MAX_ACCEPTANCES = 16
-#: Inherited entries return in the termination message of a staging pod, which has 4,096 bytes for all results.
+#: Inherited entries are sent in the termination message of a staging pod, which has 4,096 bytes for all results.
 MAX_REQUEST_ENTRIES_BYTES = 2000
 MAX_INHERITED_ANCESTORS = 16
 
@@ -81,7 +81,7 @@ class Fork:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Origin:
-    """The exact data with which the child of a `Fork` started, as the pod that staged it has read it.
+    """The exact data with which the child of a `Fork` started, as measured by the staging pod.
 
     Attributes:
         parent_revision: The revision of that data before the revision bump. The fork has at most a lower bound.
@@ -108,7 +108,7 @@ class Origin:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Acceptance:
-    """The user's choice of this timeline's data over all other data that the EtcdCluster had until `time`."""
+    """The user's decision that this timeline supersedes all other data that the EtcdCluster had until `time`."""
 
     timeline_id: str
     time: datetime
@@ -153,7 +153,7 @@ def validate_history(text: str) -> None:
 
 
 def former_cluster_ids(history: Iterable[str]) -> frozenset[str]:
-    """Return the etcd cluster IDs that the cluster had before its current one."""
+    """Return the etcd cluster IDs that the cluster had before its current ID."""
     return frozenset(entry.removesuffix(REPLACED_SUFFIX) for entry in history if entry.endswith(REPLACED_SUFFIX))
 
 
@@ -165,8 +165,7 @@ def source_cluster_ids(history: Iterable[str]) -> frozenset[str]:
 def lineage(cluster_id: str, history: Iterable[str]) -> frozenset[str]:
     """Return the etcd cluster IDs that data descends from, given its current ID and its restore history.
 
-    These are the current ID, the former ones, and those of the backups that were restored. The IDs of their timelines
-    are included.
+    These are the current ID, the former IDs, the IDs of the restored backups, and all their timeline IDs.
     """
     entries = tuple(history)
     started = {item for start in timeline_starts(entries) for item in (start.timeline_id, start.cluster_id)}
@@ -183,13 +182,13 @@ def timeline_starts(history: Iterable[str]) -> list[TimelineStart]:
 
 
 def timeline_id_of(cluster_id: str, history: Iterable[str]) -> str:
-    """Return the ID of the last timeline that this etcd cluster has had, according to one cluster's history."""
+    """Return the latest timeline ID of an etcd cluster, according to one EtcdCluster's restore history."""
     own = [start for start in timeline_starts(history) if start.cluster_id == cluster_id]
     return own[-1].timeline_id if own else cluster_id
 
 
 def replaced_entries(cluster_id: str, history: Iterable[str]) -> set[str]:
-    """Return the entries for a cluster that gives up this etcd cluster ID, and with it the present timeline."""
+    """Return the entries that mark this etcd cluster ID and its current timeline ID as replaced."""
     return {item + REPLACED_SUFFIX for item in (cluster_id, timeline_id_of(cluster_id, history))}
 
 
@@ -227,7 +226,7 @@ def origins(history: Iterable[str]) -> dict[str, Origin]:
 
 
 def with_site(history: Collection[str], site: str, cluster_id: str | None = None) -> frozenset[str]:
-    """Add the entries that place `cluster_id` and the child of each fork in the site, unless that is ""."""
+    """Add `/site` entries for `cluster_id` and for the child of each fork. Adds none if `site` is ""."""
     cluster_ids = filter(None, (cluster_id, *(fork.child for fork in forks(history))))
     return frozenset(history).union(f"{item}.{site}{SITE_SUFFIX}" for item in cluster_ids if site)
 
@@ -280,7 +279,8 @@ def cluster_id_entries(history: Iterable[str]) -> frozenset[str]:
 def request_entries(history: Iterable[str]) -> tuple[str, ...]:
     """Return the entries of EtcdRestores, up to `MAX_REQUEST_ENTRIES_BYTES`.
 
-    Names that the plugin has generated are dropped first, because they are not in Git. Failures are next.
+    Names that the plugin generated are dropped first, because GitOps will not reapply them. Abandoned requests are
+    next.
     """
 
     def rank(entry: str) -> tuple[bool, bool, str]:

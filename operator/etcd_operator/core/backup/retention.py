@@ -24,7 +24,7 @@ class Limits:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AgingBackup:
-    """What retention needs to know about a backup of the schedule.
+    """A scheduled backup, with the fields that retention depends on.
 
     Attributes:
         created_at: Creation time according to the API server. Without an EtcdBackup, the start of the snapshot.
@@ -32,7 +32,7 @@ class AgingBackup:
         good: The backup is complete and verified, and etcd reported no corruption.
         confirmed: A quorum confirmed that no writes are missing, and the test restore ran if one was requested.
         revision: The etcd revision of the snapshot, or 0 until it is stored.
-        is_extra: Continuous backup needed it as a base. It is not a run of the timetable.
+        is_extra: An additional base backup for continuous backup, taken outside the cron schedule.
         recreated: An earlier object with this name stored the backup. `created_at` is then the time of that backup.
     """
 
@@ -74,17 +74,17 @@ def expired_backups(
         and _is_expired(newer_count, age, limits)
     )
     if limits.is_continuous and limits.max_age_seconds:
-        # The oldest moment within maxAge is replayed from a base that is older.
+        # Recovery to the start of the maxAge window needs a base backup from before it.
         oldest_base = [record for record in expired if record.good and not record.terminating][-1:]
         return tuple(record for record in expired if record not in oldest_base)
     return expired
 
 
 def last_of_each_timeline(backups: Sequence[AgingBackup]) -> set[str]:
-    """Return the names of the backups that keep the writes which a restore has discarded. They never expire.
+    """Return the names of each timeline's final backups. They preserve the writes that a restore discarded.
 
-    For each timeline, these are the last good backup and the one with the highest revision. They differ if a clock was
-    wrong or etcd lost writes.
+    These are the last good backup, the last confirmed backup, and the backup with the highest revision. They differ if
+    a clock was wrong or etcd lost writes. They never expire.
     """
     good = [record for record in backups if record.good and not record.terminating]
     confirmed = [record for record in good if record.confirmed]
@@ -115,7 +115,7 @@ def _with_ages(
             age += min(gap, max_interval)
         yield record, newer_count, age
         if record.good and record.confirmed and not record.terminating and record.name not in deficient:
-            # Extra bases can be frequent, and must not shorten the period that `keepLast` covers.
+            # Extra base backups can be frequent, and must not shorten the period that `keepLast` covers.
             newer_count, successor_age, successor = newer_count + (not record.is_extra), age, record
 
 

@@ -17,7 +17,7 @@ def schedule_recipients(schedules: Iterable[EtcdBackupScheduleSpec]) -> tuple[st
 
 
 def rollback_store(schedules: Iterable[EtcdBackupScheduleSpec], last_used: Store | None) -> Store | None:
-    """Prefer a store that a schedule writes to. That of the last backup may be gone, such as the claim of an upload."""
+    """Prefer an active schedule's store. The last backup's store may be gone, such as the PVC of an upload."""
     # With an invalid recipient, nothing could be encrypted as that store requires.
     active = [spec for spec in schedules if not spec.suspend and not _has_invalid_recipient(spec)]
     return max(active, key=lambda spec: spec.continuous.enabled).store if active else last_used

@@ -1,10 +1,10 @@
-"""The names of the backups that a schedule creates: its own name, a time in UTC, and three letters.
+"""The names of scheduled backups: the schedule's name, a time in UTC, and three letters.
 
-A run of the timetable has its scheduled minute. A second backup for the same run therefore causes a name conflict, so
-the operator needs no other record to prevent duplicates. An extra base for continuous backup also has the second.
+A regular run is named after its scheduled minute. A second backup for the same run therefore causes a name conflict, so
+the operator needs no other record to prevent duplicates. An extra base backup's name also includes the second.
 
-The letters come from the schedule's UID. A drill with the same manifests and prefix would otherwise take the names of
-the original's backups, and make those fail.
+The letters are derived from the schedule's UID. Otherwise, a restore drill with the same manifests and prefix would use
+the same names as the original cluster, and make its backups fail.
 """
 
 import hashlib

@@ -82,7 +82,7 @@ def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -
 
 
 def with_mounted_credentials(access: StoreAccess, store: Store) -> StoreAccess:
-    """Mount the Secret of `credentialsRef`, so that a pod that keeps running can follow a rotation."""
+    """Mount the Secret of `credentialsRef`, so that a long-running pod picks up rotated credentials."""
     reference = store.object_store.credentials_ref if store.object_store else None
     if reference is None or store.gcs:  # The key for GCS is always a file.
         return access
@@ -125,7 +125,7 @@ def _access(store: Store) -> StoreAccess:
 
 
 def store_url(store: Store) -> str:
-    """Return what precedes the name of each object in its URL for display, such as s3://bucket/prefix/."""
+    """Return the store's base URL for display, such as s3://bucket/prefix/."""
     if store.s3:
         return f"s3://{store.s3.bucket}/{store.s3.prefix}"
     if store.gcs:
@@ -137,7 +137,7 @@ def store_url(store: Store) -> str:
 
 
 def store_identity(store: Store) -> str:
-    """Return a text that differs for stores with different content. Two endpoints can have the same bucket name."""
+    """Return a string that uniquely identifies the store. Two endpoints can have the same bucket name."""
     backend = store.s3 or store.azure
     return f"{store_url(store)} {backend.endpoint or ''}" if backend else store_url(store)
 
@@ -180,7 +180,7 @@ def backup_settings_problems(settings: HelperSpec, store: Store) -> list[str]:
 def _with_common_settings(
     store: Store, backend: S3Store | GCSStore | AzureStore, settings: dict[str, Any], access: StoreAccess
 ) -> StoreAccess:
-    """Add what all object stores have in common to the agent's settings and the pod's parts for one kind of store."""
+    """Add the settings that all object stores share: prefix, storage class, proxy, CA and ServiceAccount."""
     settings = {**settings, "prefix": backend.prefix, "url": store_url(store)}
     if backend.storage_class:
         settings["storage_class"] = backend.storage_class

@@ -1,4 +1,4 @@
-"""Builds and follows the pods that need only a backup store, such as one that tests it or lists its backups."""
+"""Builds and tracks the pods that access only a backup store, for example to test it or to list its backups."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -48,7 +48,7 @@ def has_extra_containers(settings: HelperSpec) -> bool:
 
 
 def may_have_egress_rules(settings: HelperSpec, network: NetworkSpec) -> bool:
-    """Anyone who can create a schedule could otherwise add a container that escapes the namespace's egress rules."""
+    """Whether the pod may get egress rules. With open egress, an added container could bypass namespace policies."""
     return bool(network.backups_to) or not has_extra_containers(settings)
 
 
@@ -59,8 +59,8 @@ class StoreTask:
     Attributes:
         name: The name of the pod and of its NetworkPolicy.
         arguments: The agent's subcommand and its flags.
-        network: That of the EtcdCluster. None leaves the pod without a NetworkPolicy.
-        backup: The name of the backup that the agent reads, if it reads only one.
+        network: The EtcdCluster's network settings. None leaves the pod without a NetworkPolicy.
+        backup: The name of the backup that the agent reads, if it reads a single backup.
         stages: Empty if the pod reports no progress.
     """
 
@@ -75,13 +75,13 @@ class StoreTask:
 
     @property
     def id(self) -> str:
-        """A digest of what the result depends on."""
+        """A digest of the inputs that determine the result."""
         store = self.store.model_dump(mode="json", exclude_defaults=True)
         return digest({"name": self.name, "store": store, "arguments": self.arguments})
 
     @property
     def settings_digest(self) -> str:
-        """A digest of what else shapes the pod and its NetworkPolicy."""
+        """A digest of the remaining settings of the pod and its NetworkPolicy."""
         network = self.network.model_dump(mode="json") if self.network else None
         return digest({"settings": self.settings.model_dump(mode="json"), "network": network})
 
@@ -114,14 +114,14 @@ class StoreTask:
         return pod
 
     def egress_rules(self) -> list[Manifest]:
-        """Return what the pod may connect to. Without any rule, it needs no NetworkPolicy."""
+        """Return the pod's egress rules. Without any rule, it needs no NetworkPolicy."""
         assert self.network is not None
         return [] if self.store.volume else [*allow_dns(), allow_object_store(self.network)]
 
     def build_policy(self, metadata: Manifest, operator_namespace: str = "") -> Manifest | None:
-        """Build the NetworkPolicy that lets the pod reach the store, or return None if it gets none.
+        """Build the NetworkPolicy that lets the pod reach the store, or return None if it needs none.
 
-        It also lets the operator in that namespace read the progress.
+        The policy also lets the operator in `operator_namespace` read the pod's progress.
         """
         if self.network is None or not self.network.policy.enabled or not self.egress_rules():
             return None
@@ -182,7 +182,7 @@ class StoreRun:
         return str(self.progress or describe_setup(self._current_pod, self.warnings, now))
 
     def steps(self) -> tuple[Step, ...]:
-        """Create the pod, or delete one that cannot produce the result."""
+        """Create the pod, or delete it if it can no longer produce the result."""
         if self.pod is None:
             return self._create() if self.image else ()
         if isinstance(self.result, Succeeded):

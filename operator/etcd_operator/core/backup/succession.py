@@ -1,9 +1,9 @@
-"""Decides whether the latest backup of an EtcdCluster can stand in for the earlier ones.
+"""Decides whether the latest backup of an EtcdCluster supersedes the earlier backups.
 
-It cannot if it comes from unrelated data, for example because the EtcdCluster was deleted and applied again, or from
-volumes that were rolled back. Nor can it if most keys without a lease were deleted or replaced in between. A backup
-without key ages cannot rule that out. The earlier backups are then *held*: retention pauses, and no restore picks a
-backup by default. The user ends this with an `Acceptance`, from which the comparison then starts.
+It does not if its data is unrelated, for example because the EtcdCluster was deleted and recreated, or if the revision
+decreased because older volumes were put back. Nor does it if most keys without a lease were deleted or replaced in
+between, which a backup without key ages cannot rule out. The earlier backups are then *held*: retention pauses, and no
+restore picks a backup by default. The user ends the hold with an `Acceptance`, which resets the comparison.
 """
 
 from collections.abc import Iterable, Sequence, Set
@@ -33,7 +33,7 @@ HOLD_EXPLANATION = (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Contents:
-    """What is known about the data in one backup. `timeline_id` is "" and `keys` is None if they are unknown."""
+    """The facts about one backup's data. `timeline_id` is "" and `keys` is None if they are unknown."""
 
     name: str
     timeline_id: str = ""
@@ -48,7 +48,7 @@ class Contents:
     is_confirmed: bool = True
     #: The cluster's `restore_history` when the backup was taken. It outlives the EtcdCluster.
     history: frozenset[str] = frozenset()
-    #: Continuous backup records the writes that follow it. They expire together with it.
+    #: It is a base backup. The segments that follow it expire together with it.
     has_segments: bool = False
 
     def continues(self, earlier: "Contents") -> bool:
@@ -61,14 +61,14 @@ class Contents:
         return earlier.timeline_id in former_ids | source_ids and not foreign_sources
 
     def was_undone(self, later_history: Iterable[str]) -> bool:
-        """Return whether a restore is known to have gone back to before this backup."""
+        """Return whether a later restore is known to have returned to a revision before this backup."""
         restored = restored_revision(later_history, self.timeline_id)
         return restored is not None and self.revision is not None and restored < self.revision
 
     def is_ahead_of(self, later: "Contents") -> bool:
-        """Return whether the revision of one timeline went backward, as after a rollback of its volumes.
+        """Return whether the revision decreased within one timeline, as when older volumes are put back.
 
-        Backups that overlap can read their revisions in either order, and a member without a quorum can be behind.
+        Concurrent backups can read their revisions in either order, and a member without a quorum can lag.
         """
         if not (self.completed_at and later.started_at and self.revision and later.revision):
             return False
@@ -84,13 +84,13 @@ class Contents:
 
     @property
     def max_permanent_keys(self) -> int | None:
-        """The number of keys without a lease, or else that of all keys."""
+        """The number of keys without a lease. Falls back to the total key count."""
         return self.keys if self.permanent_keys is None else self.permanent_keys
 
     def has_fewer_keys(self, other: "Contents", fraction: float) -> bool:
         """Return whether this backup is known to have less than `fraction` of the other's keys.
 
-        Keys with a lease are meant to disappear. They count only if the other backup cannot tell them from the rest.
+        Keys with a lease are expected to expire. They count only if the other backup has no separate count for them.
         """
         own = self.keys if other.permanent_keys is None else self.max_permanent_keys
         return own is not None and other.max_permanent_keys is not None and own < fraction * other.max_permanent_keys
@@ -118,8 +118,8 @@ class Contents:
 class Succession:
     """The result of comparing a series of backups."""
 
-    #: The best of the held backups for each timeline, oldest first. Each loss of most keys and each rollback
-    #: of the volumes starts a new count. The last backup before a rollback is included. Empty if no backup is held.
+    #: The best of the held backups for each timeline, oldest first. There is one after each loss of most keys and each
+    #: revision decrease. The last backup before a decrease is included. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
@@ -128,10 +128,10 @@ class Succession:
 
 
 def restorable_series(backups: Iterable[Contents]) -> list[Contents]:
-    """Return the backups up to the one that a restore of the latest backup uses. Both are sorted oldest first.
+    """Return the backups up to the latest restorable backup. Input and result are sorted oldest first.
 
-    That backup is not corrupt. A backup without a quorum is omitted if an earlier one has a higher revision, because
-    its member was behind.
+    Corrupt backups at the end are dropped. A backup without a quorum is omitted if an earlier backup has a higher
+    revision, because its member lagged.
     """
     series, max_revisions = list[Contents](), dict[str, int]()
     for backup in backups:
@@ -155,7 +155,7 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
     latest = series[-1]
     related_ids = frozenset(backup.timeline_id for backup in series) if are_related else _related_timeline_ids(series)
     references = set[str]()
-    # Without the largest backup, a collapse in several steps would expire its own evidence.
+    # Keep the largest backup. If it expired, a gradual loss of keys would go undetected.
     largest = max(reversed(series), key=_key_count)
     if latest.has_fewer_keys(largest, TURNOVER_FRACTION):
         references.add(largest.name)
@@ -165,7 +165,7 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
     best = set[Contents]()
     for part in _split_at_losses(series):
         held = [backup for backup in part if backup.name in rolled_back or backup.name in with_lost_keys]
-        # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
+        # A backup without key ages may have the newest good data, or replaced keys. Offer a candidate for each case.
         best.update(_best_by_timeline_id(held, deficient), _best_by_timeline_id(held, deficient | unchecked))
         if part[-1].name in rolled_back:
             best.add(part[-1])
@@ -179,13 +179,13 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
 def protect_passed_over(succession: Succession, backups: Sequence[Contents], chosen: Set[str]) -> Succession:
     """Extend the comparison of the `chosen` backups, whose data the user has restored or accepted, to all `backups`."""
     whole = compare_backups(backups)
-    # Compared with unrelated data, a refilled cluster's last backup looks as good as the one before its wipe.
+    # Also compare within each timeline. A comparison with unrelated data misses a cluster that was wiped and refilled.
     held = {item.name for item in whole.held} | _find_held_within(backups, {item.timeline_id for item in whole.held})
     return replace(
         succession,
-        # After a restore of a held backup, those that lacked its data must still not cause it to expire.
+        # After a held backup is restored, the backups that lacked its data must still not cause it to expire.
         deficient=succession.deficient | (whole.deficient - chosen),
-        # Whoever restores other data may not know that a backup was held.
+        # A user who restores other data may not know that a backup was held.
         references=succession.references | held,
     )
 
@@ -208,7 +208,7 @@ def describe_backups(backups: Sequence[Contents]) -> str:
 
 
 def _related_timeline_ids(series: Sequence[Contents]) -> frozenset[str]:
-    """Return the IDs of the timelines whose data is known to live on in the last backup."""
+    """Return the IDs of the last backup's timeline and of its known ancestors."""
     related = {series[-1].timeline_id: series[-1]}
     for backup in reversed(series):
         if backup.timeline_id not in related and any(later.continues(backup) for later in related.values()):
@@ -217,10 +217,10 @@ def _related_timeline_ids(series: Sequence[Contents]) -> frozenset[str]:
 
 
 def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]) -> set[str]:
-    """Return the names of the backups most of whose keys the last one may lack.
+    """Return the names of the backups that the last backup may have lost most keys of.
 
-    A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
-    if it goes back to before the collapse was seen, and brings nearly all keys back.
+    A rising key count does not end a collapse, because the new keys are not the lost keys. A restore ends it if it
+    returns to a revision before the collapse, and recovers nearly all keys.
     """
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
@@ -243,7 +243,7 @@ def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]
 
 
 def find_rolled_back(series: Sequence[Contents]) -> set[str]:
-    """Return the names of the backups that are ahead of a later one in their timeline. The series is oldest first."""
+    """Return the names of the backups after which their timeline's revision decreased. The series is oldest first."""
     names = set()
     lowest_later: dict[str, Contents] = {}
     for backup in reversed(series):
@@ -256,7 +256,7 @@ def find_rolled_back(series: Sequence[Contents]) -> set[str]:
 
 
 def _split_at_losses(series: Sequence[Contents]) -> list[list[Contents]]:
-    """A backup cannot stand in for one in another part, however many keys it has."""
+    """Split the series at each key loss or revision decrease. A backup supersedes only backups in its own part."""
     parts = [[series[0]]]
     for backup, following in pairwise(series):
         has_lost_keys = following.has_fewer_keys(backup, COLLAPSE_FRACTION) or following.has_replaced_keys(backup)

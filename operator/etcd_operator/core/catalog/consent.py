@@ -1,4 +1,4 @@
-"""Decides what the form of a source says about the user's intent."""
+"""Decides whether a restore source counts as the user's explicit choice of a cluster's data or of a timeline."""
 
 from datetime import datetime
 
@@ -14,17 +14,17 @@ from etcd_operator.core.problem import Problem
 
 
 def is_related(origin: str, cluster_id: str, cluster: EtcdCluster) -> bool:
-    """Whether a backup is from this EtcdCluster, from an earlier one of its name, or from the source of its data.
-    A restore that runs only while the cluster is empty replaces nothing, and needs no such check.
+    """Whether a backup is from this EtcdCluster, an earlier EtcdCluster with its name, or an ancestor of its data.
 
-    `origin` is the "NAMESPACE/NAME" of the backup's EtcdCluster.
+    `origin` is the "NAMESPACE/NAME" of the backup's EtcdCluster. A restore that runs only while the cluster is empty
+    replaces no data, and does not need this check.
     """
     metadata = cluster.metadata
     return origin == f"{metadata.namespace}/{metadata.name}" or cluster_id in cluster_lineage(cluster.status)
 
 
 def check_related(restore: AnyRestore, selection: StoreRun, cluster: EtcdCluster) -> Problem | None:
-    """Refuse data of another cluster that the user has not named. A mistyped prefix can be another tenant's."""
+    """Refuse an unrelated cluster's backup unless the source names it. A mistyped prefix can be another tenant's."""
     source, result = restore.spec.from_, selection.result
     if source.store is None or source.name or not isinstance(result, Succeeded):
         return None
@@ -41,9 +41,10 @@ def check_related(restore: AnyRestore, selection: StoreRun, cluster: EtcdCluster
 
 
 def with_consent(request: RestoreRequest, source: Source, requested_at: datetime | None) -> RestoreRequest:
-    """Add which other data in the store the user has given up by asking for this source at that time.
+    """Record in the request whether the source is an explicit choice of a timeline, or asks for the latest point.
 
-    A refusal gives each candidate as a name and a revision. No other form shows that the user has seen the others.
+    Only a backup name together with a revision counts as an acceptance. An ambiguous selection lists its candidates in
+    that form, so the form shows that the user has seen the alternatives.
     """
     if source.name and source.revision:
         return request.model_copy(update={"accepted_at": requested_at})

@@ -1,7 +1,7 @@
-"""Applies retention to *orphaned* backups: those of a schedule that have no EtcdBackup, as after a rebuild.
+"""Applies retention to *orphaned* backups: scheduled backups that have no EtcdBackup, as after a disaster recovery.
 
-The rules are those for EtcdBackups (`core.backup.retention`). A pod applies them to the catalog, because the operator
-cannot read the store.
+The retention rules are the same as for EtcdBackups (`core.backup.retention`). A pod applies them to the catalog,
+because the operator cannot read the store.
 """
 
 from collections.abc import Collection
@@ -28,12 +28,12 @@ _BEYOND_ALL_REVISIONS: Final = 2**63
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ExpiryTask:
-    """What a pod needs to know about a schedule to delete its expired orphaned backups.
+    """The input of the pod that deletes a schedule's expired orphaned backups.
 
     Attributes:
-        cluster, timeline_id: "NAMESPACE/NAME" of the EtcdCluster, and the ID of its present timeline.
-        existing: The `fingerprint` of the name of each EtcdBackup. The pod leaves those backups to the operator.
-        unconfirmed: Those of them that must not cause others to expire. A manifest does not show every reason.
+        cluster, timeline_id: "NAMESPACE/NAME" of the EtcdCluster, and the ID of its current timeline.
+        existing: The `fingerprint` of the name of each EtcdBackup. Only the operator deletes these backups.
+        unconfirmed: The subset of `existing` that must not cause older backups to expire. Manifests lack some causes.
     """
 
     schedule: str
@@ -59,7 +59,7 @@ class KeptReason(StrEnum):
 
 
 def count_orphaned(catalog: Catalog, schedule: str, cluster: str, known: Collection[str]) -> int:
-    """Count the orphaned backups that a later one of their timeline has followed. Only those can expire.
+    """Count the orphaned backups that can expire, which excludes the newest backup of each timeline.
 
     Args:
         known: The fingerprints of the backups that have an EtcdBackup. See `core.backup.presence`.
@@ -72,8 +72,9 @@ def count_orphaned(catalog: Catalog, schedule: str, cluster: str, known: Collect
 def find_expired(catalog: Catalog, task: ExpiryTask, now: datetime) -> list[str]:
     """Return the names of the orphaned backups to delete, oldest first.
 
-    There are none unless a rebuild would restore the present timeline without a question. A rebuild knows only the
-    store. In its own view, a drill in another Kubernetes cluster has succeeded the original, whose backups these are.
+    Nothing expires unless a selection from the store alone, as in a disaster recovery, unambiguously picks the current
+    timeline. The EtcdCluster's status is ignored on purpose: by its own status, a drill in another Kubernetes cluster
+    has superseded the original cluster, and would delete the original's backups.
     """
     query = Query(cluster=KnownCluster(key=task.cluster), schedule=task.schedule)
     latest = select(catalog, query, now)
@@ -92,7 +93,7 @@ def find_expired(catalog: Catalog, task: ExpiryTask, now: datetime) -> list[str]
 
 
 def find_kept(catalog: Catalog, query: Query, latest: Point) -> dict[str, KeptReason]:
-    """Return the backups of one cluster that only the user deletes, by name. `latest` is the result of the query."""
+    """Map the name of each backup that retention never deletes to the reason. `latest` is the result of `query`."""
     own_ids = {item.timeline.timeline_id for item in _ancestry(Timelines.of(catalog, query.cluster), latest)}
     own_sites = site_ids(entry for item in catalog.manifests if item.timeline_id in own_ids for entry in item.history)
     schedules = {manifest.schedule for manifest in catalog.manifests}
@@ -116,7 +117,7 @@ def find_kept(catalog: Catalog, query: Query, latest: Point) -> dict[str, KeptRe
 
 
 def _compare_with_latest(catalog: Catalog, query: Query, latest: Point) -> Succession:
-    """Find the backups whose data the latest point may lack, although a restore of it does not ask."""
+    """Find the backups that may have data which the latest point lacks, even though the selection is unambiguous."""
     timelines = Timelines.of(catalog, query.cluster)
     ancestry, history = _ancestry(timelines, latest), timelines.histories[latest.cluster_key]
     fork_of = {fork.child: fork for fork in forks(history)}
@@ -129,7 +130,7 @@ def _compare_with_latest(catalog: Catalog, query: Query, latest: Point) -> Succe
     contents = {base.name: replace(stored_contents(base), has_segments=bool(catalog.recordings)) for base in series}
     succession = compare_backups([contents[base.name] for base in chosen], are_related=True)
     succession = protect_passed_over(succession, list(contents.values()), {base.name for base in chosen})
-    # Without the last copy of an acceptance, a rebuild would ask again.
+    # Keep the last manifest that records each acceptance. Without it, the selection would be ambiguous again.
     accepted = latest_acceptances(history)
     last_copies = {entry: item.name for item in catalog.manifests for entry in accepted if entry in item.history}
     return replace(succession, references=succession.references.union(last_copies.values()))
@@ -165,7 +166,7 @@ def _scheduled_backups(catalog: Catalog, schedule: str) -> list[AgingBackup]:
 
 
 def find_released_segments(catalog: Catalog, names: Collection[str]) -> list[PruneTask]:
-    """Return the segments that no base needs once the named backups are deleted."""
+    """Return the ranges of segments that no base backup needs once the named backups are deleted."""
     deleted = [manifest for manifest in catalog.manifests if manifest.name in names]
     tasks = []
     for timeline in sorted(set(map(timeline_of_backup, deleted))):

@@ -1,4 +1,4 @@
-"""Reads what a selection needs from the status of an EtcdCluster. The agent gets the result, and loads no API model."""
+"""Extracts a `KnownCluster` from an EtcdCluster's status, so that the agent need not import the API models."""
 
 from collections.abc import Iterable
 
@@ -8,7 +8,7 @@ from etcd_operator.core.catalog.timelines import KnownCluster
 
 
 def known_cluster_of(key: str, status: EtcdClusterStatus | None, accepted: Iterable[str] = ()) -> KnownCluster:
-    """`status` is None if the cluster does not exist. `accepted` has the entries that its EtcdBackups record."""
+    """`status` is None if the cluster does not exist. `accepted` has the acceptance entries of its EtcdBackups."""
     history = cluster_id_entries(status.restore_history or ()) if status else frozenset()
     cluster_id = status.bootstrap.cluster_id if status and status.bootstrap else ""
     timeline_id = timeline_id_of(cluster_id, history)

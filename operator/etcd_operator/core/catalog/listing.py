@@ -1,4 +1,4 @@
-"""The catalog: the backups and segments that a store has."""
+"""The catalog: an index of the backups and segments in a store."""
 
 import json
 from collections.abc import Collection, Mapping
@@ -43,12 +43,12 @@ class StoredBackup:
 
 @dataclass(frozen=True, kw_only=True)
 class Catalog:
-    """What a store has under one prefix.
+    """The contents of a store under one prefix.
 
     Attributes:
         backups: Sorted oldest first.
-        recordings: What the segments in each schedule's folder cover, by the name of the schedule.
-        has_unreadable_files: Further files may be the remains of a backup.
+        recordings: The revision ranges in each schedule's segment folder, by schedule name.
+        has_unreadable_files: The store has other files, which may be the remains of a backup.
     """
 
     backups: tuple[StoredBackup, ...] = ()
@@ -73,7 +73,7 @@ class Catalog:
 
     @cached_property
     def recording(self) -> Recording:
-        """What all segments cover. A replay can use those of any schedule."""
+        """The combined revision ranges of all schedules. A replay can use any schedule's segments."""
         return Recording.join(self.recordings.values())
 
     @property
@@ -106,10 +106,10 @@ class Catalog:
         return replace(self, recordings=recordings)
 
     def of_schedule(self, schedule: str, cluster: str) -> Self:
-        """Return the part that concerns a schedule of the EtcdCluster "NAMESPACE/NAME".
+        """Return the subset of the catalog for a schedule of the EtcdCluster "NAMESPACE/NAME".
 
-        That includes the cluster's manual backups, and those of its other schedules. A backup without a manifest is
-        included unless its name is that of another schedule.
+        It includes the cluster's manual backups and the backups of its other schedules. A backup without a manifest is
+        included unless it is named after an unrelated schedule.
         """
         schedules = {"", schedule, *self.schedules_of(cluster)}
         foreign_timelines = {

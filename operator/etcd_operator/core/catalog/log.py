@@ -1,4 +1,4 @@
-"""The log in which a pod passes a catalog to the plugin. A termination message has no room for it."""
+"""The format in which a pod logs a catalog for the plugin. A catalog is too large for a termination message."""
 
 import re
 from collections.abc import Sequence

@@ -25,7 +25,7 @@ _IDLE_NOTE = (
     "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
 )
 _SLOW_NOTE = "If this takes minutes, check the store and the pod's node, then delete the pod to search again."
-#: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
+#: The errors that fail a restore, because its source is immutable. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
     ErrorCode.BACKUP_DAMAGED: RestoreReason.TARGET_NOT_RESTORABLE,
@@ -66,7 +66,7 @@ def selection_pod_name(owner: CustomResource) -> str:
 def selection_run(
     owner: CustomResource, store: Store, query: Query, decryption: Decryption | None, cluster: EtcdClusterSpec
 ) -> StoreRun:
-    """Describe the pod. It has the settings of the helper pods of the cluster that receives the data."""
+    """Describe the selection pod. It uses the helper pod settings of the cluster that is restored."""
     task = SelectionPod(
         name=selection_pod_name(owner),
         store=store,
@@ -79,7 +79,7 @@ def selection_run(
 
 
 def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
-    """Return the point that the pod has selected, or why there is none."""
+    """Return the recovery point that the pod selected, or the reason why there is none."""
     result, url = run.result, store_url(run.task.store)
     if isinstance(result, Succeeded):
         return _parse_source(run, result)

@@ -1,6 +1,6 @@
 """Summarizes a schedule's part of the catalog for the operator, which cannot read the store.
 
-The summary is a list of rows, because a backup's termination message has little room. `summary_status` reads it.
+The summary uses compact rows to fit into a backup pod's termination message. `summary_status` parses it.
 """
 
 from dataclasses import replace
@@ -18,10 +18,10 @@ MAX_HELD: Final = 2
 
 
 def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: int = 3000) -> dict[str, Any]:
-    """Return the heads that have data, and the held backups. If they do not fit, the first heads are only counted.
+    """Return the heads that have data, and the held backups. Heads that exceed the size limit are only counted.
 
-    This is the view of a rebuild, which knows only the "NAMESPACE/NAME" of the cluster. It includes the cluster's own
-    head, which becomes another history if the EtcdCluster is created again.
+    Like a disaster recovery, this uses only the store and the cluster's "NAMESPACE/NAME". It includes the cluster's own
+    head, which becomes a competing timeline if the EtcdCluster is recreated.
     """
     cluster = KnownCluster(key=cluster_key)
     other_cluster = _find_other_cluster(catalog, schedule, cluster.key)
@@ -52,7 +52,7 @@ def summarize(catalog: Catalog, schedule: str, cluster_key: str, *, max_bytes: i
 
 
 def _find_other_cluster(catalog: Catalog, schedule: str, cluster: str) -> str:
-    """Return another EtcdCluster with backups of such a schedule, or "". An original need not hear of its drills."""
+    """Return another EtcdCluster with backups of a same-named schedule, or "". Ignores this cluster's descendants."""
     own_ids = {manifest.timeline_id for manifest in catalog.manifests if manifest.cluster_key == cluster}
     for manifest in reversed(catalog.manifests):
         has_own_data = not own_ids.isdisjoint(lineage(manifest.timeline_id, manifest.history))

@@ -1,4 +1,4 @@
-"""Reads a pod's `summary` of a catalog, and brings it up to date with what the cluster has done since."""
+"""Parses a pod's `summary` of a catalog, and applies the cluster's later forks and acceptances to it."""
 
 import re
 from dataclasses import replace
@@ -31,7 +31,7 @@ class _Summary(BaseModel):
 
 
 def parse_summary(reported: object, time: datetime) -> CatalogSummary | None:
-    """Return the summary that a pod has reported at that time, or None if it is absent or invalid."""
+    """Parse the summary that a pod reported at `time`. Return None if it is absent or invalid."""
     try:
         summary = _Summary.model_validate(reported)
     except ValidationError:
@@ -90,7 +90,7 @@ def other_histories(summary: CatalogSummary, cluster: KnownCluster) -> tuple[Sto
 
 
 def held_backups(summary: CatalogSummary, cluster: KnownCluster) -> tuple[StoredPoint, ...]:
-    """Return the reported backups that are still held, if the summary is about the cluster's present data."""
+    """Return the reported backups that are still held, if the cluster's current timeline is the only head."""
     if [head.cluster_id for head in summary.histories or ()] != [cluster.timeline_id]:
         return ()
     history = _as_news(cluster, summary).history
@@ -99,9 +99,10 @@ def held_backups(summary: CatalogSummary, cluster: KnownCluster) -> tuple[Stored
 
 
 def _as_news(cluster: KnownCluster, summary: CatalogSummary) -> KnownCluster:
-    """Omit the choices that came with restores, if the pod had a backup of the present data and has applied them.
+    """Omit the acceptances that came with restores, if the summary has a backup of the current timeline.
 
-    Only the store shows whether such a choice was merely applied again, and therefore covers less.
+    The pod has then evaluated them already. Only the store shows whether an acceptance was reapplied, in which case its
+    earlier time counts.
     """
     if not any(head.cluster_id == cluster.timeline_id and head.backup for head in summary.histories or ()):
         return cluster

@@ -1,21 +1,22 @@
-"""Groups a catalog into timelines, and finds those that have not ended.
+"""Groups a catalog into timelines, and finds the timelines that have not been superseded.
 
-A *timeline* is one sequence of revisions. Each restore, rollback and quorum recovery starts a child of the timeline
-that its data comes from, whose ID is the new etcd cluster ID. A copy of the volumes starts a timeline with a random ID,
-which has no parent and ends nothing. A timeline has *ended* if one of these is true:
+A *timeline* is one sequence of revisions. Each restore, rollback and quorum recovery *forks* a child timeline from the
+timeline of its data. The child's ID is the new etcd cluster ID. A copy of the volumes starts a timeline with a random
+ID, which has no parent and supersedes no other timeline. A timeline has *ended* if one of these is true:
 
-- Its EtcdCluster replaced it, and was not a copy of its volumes in another site.
-- A child started, and the timeline has stored nothing since. Otherwise both lived on, as after a restore drill.
-- The user accepted other data of its EtcdCluster, and the timeline has stored nothing since. A choice that is applied
-  again, as from Git after the next disaster, keeps the time of its first use.
-- It has stored nothing, and its EtcdCluster has forked again. That fork names the parent, which had the same data.
+- Its EtcdCluster replaced it, unless the replacement happened in a copy of the volumes in another site.
+- It has no backup or segment that is newer than a child's fork. Otherwise both kept running, as after a restore drill.
+- It has no backup or segment that is newer than the user's acceptance of another timeline of its EtcdCluster. An
+  acceptance that is reapplied, as by GitOps after the next disaster, keeps its original time.
+- It has no backup or segment at all, and its EtcdCluster has forked again. The new fork names the parent, which had the
+  same data.
 
-A restore can be a drill beside a timeline of another *site* (Kubernetes cluster) that has merely not been backed up
-since. Its fork and its choice therefore end such a timeline only in the restored cluster's own view, or once that
-cluster has outlasted the timeline by `MAX_DRILL_DURATION`. An accepted backup counts in all sites.
+A restore in another *site* (Kubernetes cluster) may be a drill, while the original still runs and has merely had no
+backup since. Such a fork, and the acceptance that comes with it, end the original timeline only for selections by the
+restored cluster itself, or after `MAX_DRILL_DURATION`. An accepted backup applies to all sites.
 
-A timeline that has not ended is a *head*. "The latest" has a meaning only if there is one head. Revisions of different
-timelines are never compared, because the revision bump of a restore follows the clock.
+A timeline that has not ended is a *head*. The latest recovery point is defined only if there is exactly one head.
+Revisions of different timelines are never compared, because a restore's revision bump is derived from the clock.
 """
 
 from collections.abc import Iterator, Mapping
@@ -45,19 +46,19 @@ from etcd_operator.core.continuous.segments import (
 )
 from etcd_operator.core.kube.timestamps import parse_timestamp
 
-#: A copy has taken over once it or a descendant has stored a file this long after its start, and after the last file of
-#: its original. An original that is still running takes a backup in that time even on a monthly schedule.
+#: A fork in another site is no drill once it, or a descendant, writes to the store this long after both the fork and
+#: the original's last write. A running original takes a backup within this time, even on a monthly schedule.
 MAX_DRILL_DURATION = timedelta(days=32)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class KnownCluster:
-    """What Kubernetes still knows about the EtcdCluster whose data is wanted.
+    """The facts from the status of the EtcdCluster whose data is to be restored.
 
     Attributes:
         key: "NAMESPACE/NAME", or "" if there is no such cluster.
-        timeline_id: The ID of its present timeline, or "".
-        history: Entries of its restore history. The store lacks those that followed the last backup.
+        timeline_id: The ID of its current timeline, or "".
+        history: Entries of its restore history. The store lacks the entries added since the last backup.
     """
 
     key: str = ""
@@ -67,14 +68,14 @@ class KnownCluster:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Timeline:
-    """What is known about one timeline.
+    """One timeline, as far as the store and the restore histories describe it.
 
     Attributes:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if only segments show that the timeline existed.
         last_time: The last second in which it is known to have existed.
         is_stored: It has segments with writes, or a backup other than a safety snapshot.
-        has_data: One of these has a key.
-        has_safety_snapshot: It has one. That alone makes it no history, but a child can continue it.
+        has_data: These segments or backups contain at least one key.
+        has_safety_snapshot: A safety snapshot alone does not make it a head, but lets a child take its place.
     """
 
     name: str
@@ -89,13 +90,13 @@ class Timeline:
         return timeline_id_in(self.name)
 
     def may_belong_to(self, cluster: str) -> bool:
-        """Whether the timeline can be one of the EtcdCluster "NAMESPACE/NAME"."""
+        """Whether the timeline may belong to the EtcdCluster "NAMESPACE/NAME". Segments name only the namespace."""
         return self.cluster == cluster if self.cluster else namespace_of(self.name) == cluster.partition("/")[0]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Ancestor:
-    """A timeline, and the last of its revisions that a descendant has. `revision` is None for all of them."""
+    """A timeline, and the revision at which a descendant forked from it. None means that it inherited all revisions."""
 
     timeline: Timeline
     revision: int | None = None
@@ -126,7 +127,7 @@ class Timelines:
 
     @classmethod
     def of(cls, catalog: Catalog, known: KnownCluster) -> Self:
-        """Group the catalog. `known` adds to it only if the store knows a cluster with that name."""
+        """Group the catalog. The history in `known` is merged in only if the store has a cluster with that name."""
         histories: dict[str, frozenset[str]] = {}
         for manifest in catalog.manifests:
             histories[manifest.cluster_key] = histories.get(manifest.cluster_key, frozenset()).union(manifest.history)
@@ -144,12 +145,10 @@ class Timelines:
         return cls(all=tuple(ordered), histories=histories, known=known, last_sites=_last_sites(catalog))
 
     def heads(self) -> list[Timeline]:
-        """Return the timelines that could be the latest, in the order in which a message without room omits them.
+        """Return the timelines that could be the latest, least likely first: possible drills, then by age.
 
-        Possible drills precede their originals. Otherwise, the oldest is first.
-
-        A cluster that was created again and is still empty does not compete with data, unless the user has accepted
-        it. Nor does a child that has stored nothing, unless it has taken the place of its parent.
+        The empty timeline of a recreated cluster is omitted if another head has data, unless the user has accepted it.
+        A child without backups or segments is omitted unless it has superseded its parent.
         """
         open_timelines = [timeline for timeline in self.all if not self.has_ended(timeline)]
         heads = [timeline for timeline in open_timelines if timeline.is_stored or self._has_taken_over(timeline)]
@@ -161,17 +160,17 @@ class Timelines:
         return timeline.has_data or self._fork_of(timeline) is not None
 
     def ancestry(self, timeline: Timeline) -> list[Ancestor]:
-        """Return the timeline, and then those that its data comes from, as far as they are known."""
+        """Return the timeline, followed by its known ancestors, nearest first."""
         ancestors, names = [Ancestor(timeline=timeline)], {timeline.name}
         while (fork := self._fork_of(ancestors[-1].timeline)) and (parent := self.find(fork.parent)):
-            if parent.name in names:  # Anyone who can write to the store can lie.
+            if parent.name in names:  # Forged store files could form a cycle.
                 break
             names.add(parent.name)
             ancestors.append(Ancestor(timeline=parent, revision=fork.revision))
         return ancestors
 
     def hidden_by(self, head: Timeline) -> Timeline | None:
-        """Return the last timeline with data, if the head goes back to an empty cluster that nobody has accepted."""
+        """Return the last timeline with data, if `head` descends from an empty cluster that was never accepted."""
         ancestors = [ancestor.timeline for ancestor in self.ancestry(head)]
         if self._fork_of(ancestors[-1]) or any(item.has_data for item in ancestors) or self.accepted_at(head):
             return None
@@ -184,7 +183,7 @@ class Timelines:
         return max((choice.time for choice in choices if choice.timeline_id in timeline_ids), default=None)
 
     def drills_behind(self, timeline: Timeline) -> list[Fork]:
-        """Return the forks between sites that the timeline's data has passed through, and that may be drills."""
+        """Return the cross-site forks in the timeline's ancestry that may be restore drills."""
         ancestors = (ancestor.timeline for ancestor in self.ancestry(timeline))
         unaccepted = takewhile(lambda item: item.timeline_id not in self._accepted_while_running, ancestors)
         own_forks = filter(None, map(self._fork_of, unaccepted))
@@ -196,14 +195,14 @@ class Timelines:
         return any(self._is_ended_by(cluster, timeline) for cluster in self.histories)
 
     def _is_ended_by(self, cluster: str, timeline: Timeline) -> bool:
-        """Whether something that the EtcdCluster `cluster` did has ended the timeline."""
+        """Whether an entry in the restore history of the EtcdCluster `cluster` has ended the timeline."""
         history, is_own = self.histories[cluster], timeline.may_belong_to(cluster)
         is_replaced = is_own and timeline.timeline_id in former_timeline_ids(history)
         if is_replaced and not self._ended_in_copy(cluster, timeline):
             return True
         successions = [fork for fork in _forks(history) if not self._may_be_drill_beside(fork, timeline.timeline_id)]
         times = []
-        # A child with another name succeeds its parent only in its own eyes. To others, it may be a mere copy.
+        # A child in another EtcdCluster may be a clone, so it supersedes its parent only in its own selections.
         if is_own or cluster == self.known.key:
             times += [fork.time for fork in successions if fork.parent == timeline.timeline_id]
         if is_own:
@@ -213,7 +212,7 @@ class Timelines:
         return any(timeline.last_time <= time for time in times)
 
     def _ended_in_copy(self, cluster: str, timeline: Timeline) -> bool:
-        """Whether all forks since the timeline's start were in other sites, where only a copy can have replaced it."""
+        """Whether all later forks were in other sites, so that only a copy of the volumes was replaced."""
         start = self._fork_of(timeline)
         others = (fork for fork in _forks(self.histories[cluster]) if fork.child != timeline.timeline_id)
         later = [fork for fork in others if start is None or fork.time >= start.time]
@@ -225,11 +224,11 @@ class Timelines:
         if choice.timeline_id == timeline.timeline_id:
             return False
         fork = self._forks_by_child[cluster].get(choice.timeline_id)
-        # A drill can rehearse the restore of a chosen point, even in the site that production has left.
+        # A drill can also restore an explicitly chosen point, even in a site that production has moved away from.
         return not (fork and came_with(choice, fork) and self._may_be_drill_beside(fork, timeline.timeline_id))
 
     def _may_be_drill_beside(self, fork: Fork, timeline_id: str) -> bool:
-        """Whether the fork happened in another site than that timeline's, which may therefore still be running."""
+        """Whether the fork was in a different site than the timeline, which may therefore still be running."""
         last_sites = self.last_sites.get(timeline_id) or self._sites.get(timeline_id, set())
         is_same_site = not last_sites or bool(last_sites & self._sites.get(fork.child, set()))
         return not (is_same_site or fork.child in self._known_ids or self._has_outlasted(fork, self.find(timeline_id)))
@@ -252,14 +251,14 @@ class Timelines:
 
     @cached_property
     def _known_ids(self) -> frozenset[str]:
-        """The IDs of the known cluster's own forks, and of those that it descends from under the same name."""
+        """The timeline IDs that the known cluster's forks created, including forks of its same-named ancestors."""
         history = self.known.history
         related = lineage(self.known.timeline_id, history).union(fork.child for fork in forks(history))
         return related.intersection(self._forks_by_child.get(self.known.key, {}))
 
     @cached_property
     def _accepted_while_running(self) -> frozenset[str]:
-        """The timeline IDs with an accepted backup, as opposed to a choice that came with their restore."""
+        """The IDs of timelines that the user accepted through a backup, as opposed to through a restore's source."""
         return frozenset(
             choice.timeline_id
             for cluster, history in self.histories.items()
@@ -288,14 +287,14 @@ class Timelines:
         return {timeline.timeline_id: timeline for timeline in reversed(self.all)}
 
 
-@lru_cache(maxsize=16)  # Each timeline asks several times.
+@lru_cache(maxsize=16)  # Called several times for each timeline.
 def _forks(history: frozenset[str]) -> tuple[Fork, ...]:
     return tuple(forks(history))
 
 
 @lru_cache(maxsize=16)
 def _choices(history: frozenset[str]) -> tuple[Acceptance, ...]:
-    """Return the acceptances. Those of restores of the same point all have the time of the first."""
+    """Return the acceptances. Repeated restores of the same point all get the time of the first restore."""
     fork_of = {fork.child: fork for fork in _forks(history)}
     first_times: dict[tuple[str, int | None], datetime] = {}
     choices = []
@@ -314,7 +313,7 @@ def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
 
 
 def came_with(choice: Acceptance, fork: Fork | None) -> bool:
-    """Whether the choice is that of the restore which caused the fork, as opposed to a later accepted backup."""
+    """Whether the acceptance comes from the restore that caused the fork, as opposed to a later accepted backup."""
     return fork is not None and choice.time <= fork.time
 
 

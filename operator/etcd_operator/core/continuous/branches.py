@@ -1,8 +1,8 @@
-"""Finds how a replay reaches a timeline that has no base of its own, as just after a restore.
+"""Finds how a replay reaches a timeline that has no base backup yet, as just after a restore.
 
-Such a timeline started with the data that its parent had at one revision. A replay can therefore begin with a base of
-the parent, stop at that revision, repeat the revision bump, and continue with the segments of the child. The bump puts
-the child's revisions above those of its ancestors, so a base and a revision still identify the point.
+Such a timeline started with its parent's data at one revision. A replay can therefore begin with a base backup of the
+parent, stop at that revision, repeat the revision bump, and continue with the child's segments. The bump puts the
+child's revisions above its ancestors' revisions, so a base backup and a revision still identify the recovery point.
 """
 
 from collections.abc import Mapping
@@ -19,10 +19,10 @@ FIRST_BACKUP_WARNING = "Until the next backup is complete, a rebuild may lack ne
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Branch:
-    """A timeline whose origin the store knows.
+    """A timeline whose `Origin` is recorded in the store.
 
     Attributes:
-        namespace, cluster: Those of its EtcdCluster, which can differ from the parent's.
+        namespace, cluster: Its EtcdCluster, which can differ from the parent's.
         parent: A timeline ID.
     """
 
@@ -37,7 +37,7 @@ class Branch:
         return timeline_of(self.namespace, self.timeline_id)
 
     def adopt(self, manifest: BackupManifest) -> BackupManifest:
-        """Describe an ancestor's backup as data of this timeline. A cluster that is restored from it continues this."""
+        """Relabel an ancestor's manifest as this timeline's, so that a restore from it forks from this timeline."""
         history = (*manifest.history, self.parent + SOURCE_SUFFIX, manifest.cluster_id + SOURCE_SUFFIX)
         return replace(
             manifest, namespace=self.namespace, cluster=self.cluster, cluster_id=self.timeline_id, history=history
@@ -65,7 +65,7 @@ def find_branches(recording: Recording) -> dict[str, Branch]:
 
 
 def find_route(base: Base, revision: int, recording: Recording) -> list[Branch]:
-    """Return the branches through which a replay from the base reaches a write of a descendant, oldest first.
+    """Return the branches that a replay from the base backup follows to a descendant's revision, oldest first.
 
     The result is empty unless exactly one descendant can be reached at that revision.
     """
@@ -79,11 +79,11 @@ def find_route(base: Base, revision: int, recording: Recording) -> list[Branch]:
 
 def _trace_back(end: Branch, base: Base, branches: Mapping[str, Branch], recording: Recording) -> list[Branch]:
     route = [end]
-    while route[0].parent != timeline_id_in(base.timeline):  # The revisions decrease, so even forged markers end this.
+    while route[0].parent != timeline_id_in(base.timeline):  # Revisions decrease, so forged markers cannot loop.
         parent = branches.get(route[0].parent)
         if parent is None or not parent.reaches(route[0].origin.parent_revision, recording):
             return []
         route.insert(0, parent)
-    # A backup that was restored by itself needs no segment, whichever revision it has within its bounds.
+    # A fork from the base backup itself needs no segment. Its revision is at most `latest_revision`.
     reach = max(base.latest_revision, base.reach(recording))
     return route if base.revision <= route[0].origin.parent_revision <= reach else []

@@ -19,11 +19,12 @@ class OwnerRoles(NamedTuple):
 
 
 def advance_owners(previous: frozenset[str], listed: OwnerRoles, revision: int) -> frozenset[str]:
-    """Return the owner roles at a revision, from those at the one before it, and the list that was stored with it.
+    """Return the owner roles at `revision`, given the roles at the previous revision and the list in its segment.
 
-    If the list is from a later revision, nobody knows when the roles changed in between. An owner that it lacks may
-    still have had keys, and therefore stays. A prefix that was handed over does not go back, because its new owner may
-    have written already. That owner gains nothing, because etcd let it read this revision when it listed the roles.
+    If the list was read at a later revision, the time of each role change is unknown. A previous owner that is missing
+    from the list may still have had keys, and is therefore kept. A prefix that was transferred stays with its new
+    owner, which may have written already. This discloses nothing: the new owner could already read this revision from
+    etcd.
     """
     if revision >= listed.revision or previous is listed.names:
         return listed.names

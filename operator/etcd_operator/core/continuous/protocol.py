@@ -13,10 +13,10 @@ MAX_REPORTED_SPANS: Final = 100
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecorderTask:
-    """What to record.
+    """The recorder's configuration.
 
     Attributes:
-        tag_key: The key for the tags in the segments' names. It must stay with the volumes, and not be in the store.
+        tag_key: The HMAC key for the tags in segment names. It is tied to the volumes, and never in the store.
         cluster: The name of the EtcdCluster.
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
@@ -55,12 +55,12 @@ class RecorderReport:
     """The state of a recorder.
 
     Attributes:
-        recording: What is in the store, or None until the store has been listed.
+        recording: The revision ranges in the store, or None until the store has been listed.
         listing: None until the backups have been listed too.
-        idle: The time since the last stored segment in which etcd had no writes. Its timeline is being recorded. None
+        idle: The period without writes since the last stored segment, on the timeline that is being recorded. None
             until the recorder has caught up with that timeline.
         lag_seconds: The age of the oldest write that may be missing from the store.
-        problem: The error that keeps the recorder from etcd or from the store, or "".
+        problem: The error that prevents the recorder from reaching etcd or the store, or "".
         diverged_timeline: The timeline whose last recorded revision etcd no longer has, or "".
     """
 
@@ -74,12 +74,12 @@ class RecorderReport:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReplayTestTask:
-    """A test of the segments between two bases.
+    """A test that replays the segments between two base backups.
 
     Attributes:
         base: The backup to start from. Its name identifies the schedule.
         expected: The later backup, which the result must equal.
-        etcd_version: That of the etcd that serves the result.
+        etcd_version: The version of the temporary etcd that serves the result.
     """
 
     base: str
@@ -89,7 +89,7 @@ class ReplayTestTask:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PruneTask:
-    """The segments to delete with a base: those of its timeline that end before `revision`."""
+    """The segments to delete along with a base backup: all segments of `timeline` that end before `revision`."""
 
     schedule: str
     timeline: str

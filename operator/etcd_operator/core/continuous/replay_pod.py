@@ -29,7 +29,7 @@ _MEMORY_PER_QUOTA_BYTE = 0.5
 
 
 def replay_stages(container: str) -> tuple[Stage, ...]:
-    """Return the stages of a container that downloads a base and merges the segments into it."""
+    """Return the stages of a container that downloads a base backup and merges the segments into it."""
     return (
         Stage(container, "Downloading the base", "Downloading"),
         Stage(container, "Reading the base", "Indexing"),
@@ -41,9 +41,9 @@ def replay_stages(container: str) -> tuple[Stage, ...]:
 def replay_memory_limit(cluster: EtcdClusterSpec) -> str:
     """Return the memory limit of a container that replays the cluster's data.
 
-    The need grows with the number of keys, which is unknown before the replay. A member needs more for its own index of
-    the same keys, so its limit is enough. The pod's etcdutl container has that limit anyway. Without one, the quota
-    gives a bound.
+    Memory use grows with the number of keys, which is unknown before the replay. A member needs more memory to index
+    the same keys, so the member's limit is enough. The pod's etcdutl container has that limit anyway. If the member has
+    no limit, the estimate is based on the backend quota.
     """
     member_bytes = parse_quantity(cluster.resources.get("limits", {}).get("memory"))
     estimate_bytes = _BASE_MEMORY_BYTES + _MEMORY_PER_QUOTA_BYTE * cluster.options.quota_backend_bytes.bytes

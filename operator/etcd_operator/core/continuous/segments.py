@@ -1,4 +1,4 @@
-"""The names of segments and markers, and the summary of many. `agent.continuous.codec` defines a segment's content."""
+"""The file names of segments and markers, and their revision ranges. `agent.continuous.codec` defines the content."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -23,7 +23,7 @@ _HISTORY_NAME: Final = re.compile(r"([a-z0-9-]{1,63})_([a-z0-9.-]{1,63})_([a-z0-
 
 
 def segment_folder(schedule: str) -> str:
-    """Return the name of the folder, next to the schedule's backups, that has its segments."""
+    """Return the name of the schedule's segment folder, which is next to its backups."""
     return f"{schedule}{_FOLDER_SUFFIX}"
 
 
@@ -33,7 +33,7 @@ def schedule_of_folder(folder: str) -> str:
 
 
 def timeline_of(namespace: str, timeline_id: str) -> str:
-    """Name a timeline. A copy of the volumes in another namespace has the same cluster ID, but another history."""
+    """Name a timeline. It includes the namespace, because a copy of the volumes elsewhere has the same cluster ID."""
     return f"{namespace}.{timeline_id}"
 
 
@@ -116,7 +116,7 @@ class Segment:
 
 @dataclass(frozen=True, kw_only=True, slots=True, order=True)
 class HistoryMarker:
-    """An empty file that names one entry of an EtcdCluster's restore history. It precedes the next backup."""
+    """An empty file whose name is a restore history entry. It records the entry before the next backup does."""
 
     namespace: str
     cluster: str
@@ -148,7 +148,7 @@ def _matched_span(match: re.Match[str]) -> Span:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Recording:
-    """What the segments of a schedule cover. Its size depends on the number of interruptions, not of segments.
+    """The revision ranges that a schedule's segments cover. Its size grows with the gaps, not with the segments.
 
     Attributes:
         spans: Sorted by timeline and revision. They can overlap.

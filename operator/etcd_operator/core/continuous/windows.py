@@ -1,4 +1,4 @@
-"""Computes what can be restored from bases and segments."""
+"""Computes the recovery windows from base backups and segments."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +14,7 @@ _SECOND = timedelta(seconds=1)
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Base:
-    """A backup from which a replay can start.
+    """A base backup, from which a replay can start.
 
     Attributes:
         revision, latest_revision: The bounds of the snapshot's revision. See `BackupManifest`.
@@ -41,7 +41,7 @@ class Base:
 
     @property
     def usable_from(self) -> datetime:
-        """A time that follows all revisions in the snapshot."""
+        """The earliest recovery time: a time after all revisions in the snapshot."""
         return self.completed_at + _SECOND
 
     def reach(self, recording: Recording) -> int:
@@ -51,7 +51,7 @@ class Base:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Window:
-    """A period in which every moment can be restored, including `start` and `end`."""
+    """A recovery window. Any point in time from `start` to `end`, inclusive, can be restored."""
 
     timeline: str
     start: datetime
@@ -60,7 +60,7 @@ class Window:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Target:
-    """The point to restore. Without a field, it is the latest one."""
+    """The recovery point: a time or a revision. If neither is set, it is the latest point."""
 
     time: datetime | None = None
     revision: int | None = None
@@ -72,7 +72,7 @@ class Target:
 
 
 def find_windows(bases: Sequence[Base], recording: Recording) -> list[Window]:
-    """Return the windows, oldest first. Their times are whole seconds, so that a user can repeat them as a target."""
+    """Return the recovery windows, oldest first. Times are whole seconds, so that a user can request them exactly."""
     windows: list[Window] = []
     parts = (window for base in bases for window in _windows_of_base(base, recording))
     for window in sorted(parts, key=lambda window: (window.timeline, window.start)):

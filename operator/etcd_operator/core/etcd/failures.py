@@ -182,19 +182,25 @@ def diagnose_exit(last_log: str, exit_code: int | None = None) -> Failure:
         return Failure(kind=FailureKind.CORRUPT, message="the write-ahead log is empty")
     lines = [line for raw in last_log.splitlines() if (line := _parse_line(raw))]
     fatal_lines = [line for line in lines if line.fatal]
-    if not fatal_lines and exit_code in EXIT_CODES:
-        return EXIT_CODES[exit_code]
-    # A full volume causes other errors, and often shows only in a warning or a truncated line. If it were taken for
+    if not fatal_lines and exit_code not in ETCD_EXIT_CODES:
+        return _diagnose_exit_code(exit_code)
+    # A full volume causes other errors, and often shows only in a warning or a truncated line. If it were mistaken for
     # corruption, the member would be replaced on the same volume.
-    if (fatal_lines or exit_code in ETCD_EXIT_CODES) and "no space left on device" in last_log:
+    if "no space left on device" in last_log:
         return Failure(kind=FailureKind.NO_SPACE, message="the volume is full")
-    reasons = fatal_lines or (lines if exit_code in ETCD_EXIT_CODES else [])
+    reasons = fatal_lines or lines
     if failure := _match(LOG_PATTERNS, reasons) or _match(DATA_LOSS_PATTERNS, fatal_lines):
         return failure
     if reasons:
         # A panic repeats the message of the line before it, without the error.
         line = next(line for line in reasons if reasons[-1].error in line.text)
         return Failure(kind=FailureKind.UNKNOWN, message=f"etcd failed: {_shorten(line.error)}")
+    return _diagnose_exit_code(exit_code)
+
+
+def _diagnose_exit_code(exit_code: int | None) -> Failure:
+    if exit_code in EXIT_CODES:
+        return EXIT_CODES[exit_code]
     if exit_code == PANIC_EXIT_CODE:
         return Failure(
             kind=FailureKind.UNKNOWN,

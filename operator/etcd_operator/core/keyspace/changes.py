@@ -6,7 +6,7 @@ interrupted restore can continue. This module plans for plain keys and whole ten
 
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
@@ -63,6 +63,10 @@ class KeyFacts:
         """Return whether both keys are known to hold the same object or value."""
         return self.stored.uid == other.stored.uid if self.stored and other.stored else self.digest == other.digest
 
+    def has_value_of(self, backed_up: "KeyFacts") -> bool:
+        """Return whether this live key already has the backup's value, and no lease that would delete it."""
+        return self.digest == backed_up.digest and not self.has_lease
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Change:
@@ -93,8 +97,8 @@ class Comparison:
 
     Attributes:
         backup: All keys of the backup.
-        selected: The selected ones.
-        live: The keys of the running etcd that are selected, or can conflict with selected ones.
+        selected: The selected keys of the backup.
+        live: The keys of the running etcd that are selected, or can conflict with selected keys.
         preview_revision: The revision of the running etcd at the preview.
     """
 
@@ -143,9 +147,9 @@ class Changes:
     """What to write.
 
     Attributes:
-        obstacles: Why some of the skipped objects do not return.
-        conflicts: Sentences about what a Replace leaves unequal to the backup.
-        warnings: Sentences about what the preview cannot know.
+        obstacles: The reason for skipping an object, if the preview shows it.
+        conflicts: Sentences about the differences from the backup that remain after a Replace.
+        warnings: Sentences about risks that the preview cannot rule out.
         refusal: Why the writes are only shown, or "" if they can be confirmed.
     """
 
@@ -187,23 +191,32 @@ def plan_replace(comparison: Comparison, selection: Selection) -> Changes:
     wanted = {key: facts for key, facts in comparison.selected.items() if not facts.has_lease}
     unwanted = {key: live for key, live in comparison.live.items() if selection.has_key(key) and key not in wanted}
     to_delete = {key: live for key, live in unwanted.items() if not live.has_lease}
-    changes = Changes(skipped=[key for key in comparison.selected if key not in wanted and key not in to_delete])
-    if leased := [comparison.describe(key) for key in unwanted if key not in to_delete]:
-        changes.conflicts.append(f"These keys remain until their lease expires: {list_names(leased, limit=1)}.")
+    changes = Changes(
+        skipped=[key for key in comparison.selected if key not in wanted and key not in to_delete],
+        conflicts=list(_describe_conflicts(comparison, wanted, unwanted)),
+    )
     for key, facts in wanted.items():
         live = comparison.live.get(key)
         if live is None:
             changes.writes.append(Change(key=key, action="create", size_bytes=facts.size_bytes))
-        elif live.digest != facts.digest or live.has_lease:
+        elif not live.has_value_of(facts):
             change = Change(key=key, action="overwrite", size_bytes=facts.size_bytes, mod_revision=live.mod_revision)
             changes.writes.append(change)
         else:
             changes.skipped.append(key)
-        if facts.is_terminating and comparison.resource_of(key) in (NAMESPACES, CRDS):
-            changes.conflicts.append(f"In the backup, {comparison.describe(key)} is already being deleted.")
     for key, live in to_delete.items():
         changes.writes.append(Change(key=key, action="delete", size_bytes=len(key), mod_revision=live.mod_revision))
     return changes
+
+
+def _describe_conflicts(
+    comparison: Comparison, wanted: Mapping[bytes, KeyFacts], unwanted: Mapping[bytes, KeyFacts]
+) -> Iterator[str]:
+    if leased := [comparison.describe(key) for key, live in unwanted.items() if live.has_lease]:
+        yield f"These keys remain until their lease expires: {list_names(leased, limit=1)}."
+    for key, facts in wanted.items():
+        if facts.is_terminating and comparison.resource_of(key) in (NAMESPACES, CRDS):
+            yield f"In the backup, {comparison.describe(key)} is already being deleted."
 
 
 def check_one_tenant(comparison: Comparison, selection: Selection, known_prefixes: Sequence[bytes]) -> None:
@@ -230,7 +243,7 @@ def check_no_other_writer(comparison: Comparison, selection: Selection) -> None:
     for key, live in comparison.live.items():
         if selection.has_key(key) and live.mod_revision > comparison.preview_revision:
             wanted = comparison.selected.get(key)
-            if wanted is None or wanted.digest != live.digest or live.has_lease:
+            if wanted is None or not live.has_value_of(wanted):
                 raise other_writer_error(comparison, key)
 
 

@@ -1,6 +1,6 @@
-"""Undoes one deletion of Kubernetes objects, and harms nothing that is alive.
+"""Restores the Kubernetes objects that one deletion removed, without harming live objects.
 
-Controllers act on each object that is written to etcd, and no validation or admission precedes that. `deletions` finds
-the moment before the deletion. `scope` finds the objects that the user named, and what their deletion took along.
-`rules` decides which of them return, with the table in `resources`.
+Objects that are written directly to etcd bypass validation and admission, and controllers act on them immediately.
+`deletions` finds the revision before the deletion. `scope` finds the objects that the user named, and the dependents
+that were garbage-collected with them. `rules` decides which are safe to restore, using the table in `resources`.
 """

@@ -1,4 +1,4 @@
-"""Finds the revision at which the last deletion of some objects began, in the writes of a continuous backup.
+"""Searches a continuous backup for the revision at which the last deletion of the named objects began.
 
 An object with finalizers first gets a `deletionTimestamp`. Its contents or dependents are deleted next, and its own key
 last. The deletion therefore begins with the first write that has that timestamp.
@@ -17,7 +17,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.undelete.resources import DECISIONS
 from etcd_operator.core.undelete.scope import is_object, named_objects
 
-#: Deletions that are further apart are not one accident. The later object would return without its last changes.
+#: Deletions further apart are separate accidents. Undoing both at once would lose the later object's last changes.
 MAX_DELETION_SPREAD: Final = timedelta(minutes=5)
 #: How far the clocks of the API server and the recorder may differ.
 _CLOCK_TOLERANCE: Final = timedelta(minutes=5)
@@ -38,8 +38,8 @@ class Deletion:
     Attributes:
         time: When the recorder received that write.
         ended_at: When it received the removal of the key.
-        marked_at: The time in the object, if it was seen while it was terminating.
-        is_complete: The write before it was seen too.
+        marked_at: The object's `deletionTimestamp`, if a write with that field was seen.
+        is_complete: The preceding write of the key was seen too, so `revision` is final.
     """
 
     revision: int
@@ -50,7 +50,7 @@ class Deletion:
 
 
 class DeletionSearch:
-    """Follows the writes from the newest to the oldest. `suffixes` has the ends of all keys that can matter."""
+    """Scans the writes from newest to oldest. Only keys that end with one of `suffixes` are relevant."""
 
     def __init__(self, selection: Selection) -> None:
         self._selection = selection
@@ -90,11 +90,11 @@ class DeletionSearch:
         return any(location.resource in (NAMESPACES, CRDS) for location in self._possible_locations(key))
 
     def _may_finalize(self, key: bytes) -> bool:
-        """Whether the last write may have begun its deletion. Secrets and ConfigMaps rarely have finalizers."""
+        """Whether the object may have had finalizers. Secrets and ConfigMaps rarely have any."""
         return all(location.resource not in ("secrets", "configmaps") for location in self._possible_locations(key))
 
     def _possible_locations(self, key: bytes) -> Iterator[Location]:
-        """Only a snapshot shows the API server's prefix. Try each start of the key that has no group or resource."""
+        """Segments do not reveal the API server's prefix. Try each leading path without a group or resource name."""
         parts = key.split(b"/")
         further = takewhile(lambda part: b"." not in part and printable(part) not in DECISIONS, parts[2:])
         prefixes = [b"/".join(parts[:end]) + b"/" for end in range(2, 3 + len(list(further)))]
@@ -103,13 +103,13 @@ class DeletionSearch:
                 yield location
 
     def needs_earlier_writes(self, time: datetime | None, base_revision: int | None) -> bool:
-        """Whether the search must go on before this time.
+        """Whether the search must continue with the writes before `time`.
 
         Args:
             time: None if it is unknown, because the recorder caught up on the writes later.
-            base_revision: That of the oldest backup that the search has passed, if any. It shows an object that has
-                been terminating for longer, so the search need not read the whole recording to rule that out. A
-                Namespace or a CRD always has such a write.
+            base_revision: The revision of the oldest base backup that the search has passed, if any. That backup
+                shows whether an object was already terminating, so earlier segments need not be read. A Namespace
+                or CRD always terminates first, so the search continues until it finds that write.
         """
 
         def may_begin_earlier(key: bytes) -> bool:
@@ -122,7 +122,7 @@ class DeletionSearch:
         return not self._found.issuperset(self._references) or any(map(may_begin_earlier, unfinished))
 
     def result(self) -> Deletion | None:
-        """Return the first of the deletions, or None if none was found. Raises `RefusedError`."""
+        """Return the earliest deletion, or None if none was found. Raises `RefusedError`."""
         deletions = sorted(self._deletions.values(), key=lambda deletion: deletion.revision)
         if deletions and deletions[-1].time - deletions[0].ended_at > MAX_DELETION_SPREAD:
             raise RefusedError(

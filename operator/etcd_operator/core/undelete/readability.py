@@ -1,7 +1,7 @@
-"""Checks that the running API server can read an old object.
+"""Checks that the running API server can decode an object from the backup.
 
-One unreadable object makes each list of its resource fail, and the API server cannot delete it. Naming the object
-therefore overrides none of these checks.
+One undecodable object makes every list request for its resource fail, and the API server cannot delete it. These checks
+therefore apply even if the user names the object explicitly.
 """
 
 from collections.abc import Container
@@ -41,7 +41,7 @@ def _may_encrypt_everything(state: Undelete) -> bool:
 
 
 def check_custom_version(state: Undelete, candidate: Candidate) -> str | None:
-    """Compare a custom resource with its live CRD. One that returns with it is from the same moment."""
+    """Check a custom resource against its live CRD. A CRD that is restored from the same backup always matches."""
     key = Location(state.scope.prefix, CRDS).key(candidate.resource)
     live_facts, old_facts = state.comparison.live.get(key), state.comparison.facts_in_backup(key)
     if live_facts is None or (old_facts and old_facts.digest == live_facts.digest):
@@ -56,7 +56,7 @@ def check_custom_version(state: Undelete, candidate: Candidate) -> str | None:
 
 
 def check_conversion(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
-    """Without its webhook, lists of a CRD fail. That also stalls the garbage collector and namespace deletions."""
+    """Require a CRD's conversion webhook. Without it, lists fail, which stalls garbage collection."""
     definition = candidate.stored.definition if candidate.stored else None
     if definition is None or not definition.conversion_service:
         return None

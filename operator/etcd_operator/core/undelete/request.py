@@ -1,4 +1,4 @@
-"""Reads what the pods need from an EtcdKeyRestore. The agent gets the result, and loads no API model."""
+"""Extracts the pods' input from an EtcdKeyRestore, so that the agent need not import the API models."""
 
 from datetime import timedelta
 
@@ -20,7 +20,7 @@ def selection_of(restore: EtcdKeyRestore) -> Selection:
 
 
 def deletion_query(restore: EtcdKeyRestore) -> DeletionQuery | None:
-    """Return the deletion to search for, or None if the restore has a point or names no object."""
+    """Return the deletion to search for, or None if the restore specifies a recovery point or names no object."""
     selection, created_at = selection_of(restore), restore.metadata.creation_timestamp
     if created_at is None or not restore.spec.from_.is_latest or not named_objects(selection):
         return None

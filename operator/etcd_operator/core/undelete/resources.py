@@ -1,4 +1,4 @@
-"""What Kubernetes does when an old object of each built-in resource reappears, and therefore when one may return.
+"""For each built-in resource: when an object is safe to restore, and how Kubernetes reacts when it reappears.
 
 A test compares the table with the resources of real API servers. `rules` has the checks that depend on other objects.
 """
@@ -10,7 +10,7 @@ from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, NAMESPACES, SERVICE
 
 
 class Returns(Enum):
-    """When an object returns. Naming it satisfies every condition except that of `NEVER`."""
+    """When an object is restored. Naming the object explicitly overrides every condition except `NEVER`."""
 
     ALWAYS = auto()
     #: It is a pod or a Job that has finished, or a suspended CronJob.
@@ -167,7 +167,7 @@ def is_custom(resource: str) -> bool:
 
 
 def decision_for(resource: str) -> Decision:
-    """Nothing can predict the controller of a custom resource. The preview says so."""
+    """Return the rule for a resource. Custom resources are restored, with a warning about their controllers."""
     return DECISIONS.get(resource, _PASSIVE if is_custom(resource) else _UNKNOWN)
 
 

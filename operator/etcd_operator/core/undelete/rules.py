@@ -1,7 +1,7 @@
-"""Decides which objects of the scope return.
+"""Decides which objects in the scope are safe to restore.
 
-A check returns the obstacle that keeps an object from returning, or None. The obstacle follows the object's name and a
-colon in the preview.
+Each check returns an *obstacle*, which is the reason to skip the object, or None. The preview prints the obstacle after
+the object's name and a colon.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -21,7 +21,7 @@ _RECREATED = "a controller creates it again if it is needed."
 
 
 def plan_undelete(state: Undelete) -> Changes:
-    """Plan to create the objects that may return, with credentials and permissions first. Raises `RefusedError`."""
+    """Plan to create the objects without an obstacle, credentials and permissions first. Raises `RefusedError`."""
     comparison = state.comparison
     _check_same_kubernetes_cluster(state)
     _check_deletion_is_whole(state)
@@ -73,7 +73,7 @@ def _describe_existing(state: Undelete) -> Iterator[tuple[bytes, str]]:
 
 
 def _advise_waiting(state: Undelete) -> str:
-    """A claim that a pod still mounts has its data, but the end of its deletion can erase the disk."""
+    """A terminating PVC keeps its data while a pod mounts it. The disk may be erased once the deletion completes."""
     if not state.unretained_volumes:
         return "Try again when it is gone."
     names = list_names(state.unretained_volumes, limit=3)
@@ -121,9 +121,9 @@ def _check_deletion_is_whole(state: Undelete) -> None:
 
 
 def _describe_living_container(state: Undelete, missing: list[bytes]) -> str:
-    """Refuse a Namespace or a CRD that was never deleted. What it lacks was probably deleted on purpose.
+    """Refuse a Namespace or a CRD that was never deleted. Its missing contents were probably deleted on purpose.
 
-    The revision shows a deletion even if the UID is the same, so an interrupted undelete can be repeated.
+    The create revision reveals a deletion even if the UID is unchanged, so an interrupted undelete can be repeated.
     """
     comparison = state.comparison
     for key in sorted(state.scope.containers):
@@ -140,7 +140,7 @@ def _describe_living_container(state: Undelete, missing: list[bytes]) -> str:
 
 
 def _check_generated(state: Undelete, candidate: Candidate) -> str | None:
-    """An old pod counts as a ready replica, and displaces a real one. Old addresses may belong to other pods."""
+    """Skip objects that controllers recreate. A stale pod displaces a real replica, and its IP may be reused."""
     stored = candidate.stored
     if candidate.resource in ("pods", "endpointslices"):
         return _RECREATED if stored is None or stored.owner_uids else None
@@ -159,7 +159,7 @@ def _check_not_terminating(state: Undelete, candidate: Candidate) -> str | None:
 
 
 def _check_dependents_are_gone(state: Undelete, candidate: Candidate) -> str | None:
-    """Even a restarted garbage collector caches the missing owner of such an object as deleted."""
+    """While a dependent is terminating, even a restarted garbage collector caches its missing owner as deleted."""
     key = state.terminating_by_owner_uid.get(candidate.stored.uid) if candidate.stored else None
     if key is None:
         return None
@@ -185,7 +185,7 @@ def _check_decision(state: Undelete, candidate: Candidate) -> str | None:
 
 
 def _check_not_revoked(state: Undelete, candidate: Candidate) -> str | None:
-    """A Namespace with its former UID and a later revision was undeleted before, and may have been in use since."""
+    """Skip credentials and permissions in a Namespace that was undeleted before. They may have been revoked since."""
     if candidate.is_named or not decision_for(candidate.resource).grants_access:
         return None
     comparison = state.comparison
@@ -196,7 +196,7 @@ def _check_not_revoked(state: Undelete, candidate: Candidate) -> str | None:
 
 
 def _check_addresses(state: Undelete, candidate: Candidate) -> str | None:
-    """The API server lets two Services keep the same address, and only reports that in an event."""
+    """Skip a Service whose IP or node port is in use. The API server would report the conflict only in an event."""
     for address in sorted(candidate.stored.addresses if candidate.stored else ()):
         if other := state.service_by_address.get(address):
             return f"{state.comparison.describe(other)} has taken its {address}. Create it from its manifest."
@@ -204,7 +204,7 @@ def _check_addresses(state: Undelete, candidate: Candidate) -> str | None:
 
 
 def _check_hosts(state: Undelete, candidate: Candidate) -> str | None:
-    """Of two Ingresses with the same rule, a controller usually prefers the older one."""
+    """Skip an Ingress whose host a new Ingress uses. Ingress controllers usually prefer the older object."""
     hosts = candidate.stored.hosts if candidate.stored else frozenset()
     for key, live in state.newcomers["ingresses"].items() if hosts else ():
         if live is None or live.hosts & hosts:
@@ -213,7 +213,7 @@ def _check_hosts(state: Undelete, candidate: Candidate) -> str | None:
 
 
 def _check_adopts_nothing(state: Undelete, candidate: Candidate) -> str | None:
-    """A workload replaces or scales down what it adopts, unless that is exactly what its deletion has orphaned."""
+    """Skip a workload that would adopt live objects and replace them, unless its own deletion orphaned them."""
     workload, adopted = candidate.stored, ADOPTED_RESOURCES.get(candidate.resource, "")
     for key, live in state.live_objects(adopted, candidate.location.namespace).items():
         if live and (live.controller_uid or live.is_idle or live.deleted_at):
@@ -255,7 +255,7 @@ _OBJECT_CHECKS = (
 )
 
 
-# --- An object and the others that return
+# --- Dependencies between the restored objects
 
 
 def _check_containers(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
@@ -282,7 +282,7 @@ def _check_owners(state: Undelete, candidate: Candidate, returning: Container[by
         return candidate.unless_named("its owner exists, and creates it again if it is needed.")
     if alive or any(key in returning for key in owners.values()):
         return None
-    # A claim that the garbage collector deletes can take its disk along.
+    # If the garbage collector deletes a PVC, its disk may be erased, so the user cannot override this.
     if len(owners) < len(stored.owner_uids) and not stored.volume_name:
         return candidate.unless_named("its owner is unknown or encrypted, so Kubernetes may delete it again.")
     return "its owner does not return, so Kubernetes would delete it again."

@@ -1,4 +1,4 @@
-"""Finds the objects of a backup that a selection means, and those that their deletion takes along."""
+"""Resolves a selection to the objects in a backup, and to the dependents that are garbage-collected with them."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
@@ -27,7 +27,7 @@ from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.problem import list_names
 from etcd_operator.core.undelete.resources import Returns, decision_for, is_resource
 
-#: A workload adopts each object of this other resource that matches its selector and has no controller.
+#: The resource that each kind of workload adopts, if an object matches its selector and has no controller.
 ADOPTED_RESOURCES: Final = {
     "daemonsets": "pods",
     "deployments": "replicasets",
@@ -40,15 +40,15 @@ ADOPTED_RESOURCES: Final = {
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Scope:
-    """The keys of a backup that may return.
+    """The keys of a backup that are candidates for an undelete.
 
     Attributes:
-        prefix: That of the API server.
+        prefix: The API server's key prefix.
         named: The objects that the user named.
-        containers: The Namespaces and CRDs among them, if they stand for all of their contents.
+        containers: The named Namespaces and CRDs, if all their contents are selected too.
         requested: The named objects, and all others that match the selection.
-        keys: These, their dependents, and the PersistentVolumes of their claims. Sorted.
-        key_by_uid: The readable objects that can own one of them.
+        keys: The requested objects, their dependents, and the PersistentVolumes of their PVCs. Sorted.
+        key_by_uid: The readable objects that may be owners of these objects.
     """
 
     prefix: bytes
@@ -60,14 +60,14 @@ class Scope:
 
 
 def named_objects(selection: Selection) -> tuple[str, ...]:
-    """Return each named object as TYPE/NAME. Namespaces that narrow nothing else stand for themselves."""
+    """Return each named object as TYPE/NAME. A selection of only namespaces names the Namespace objects."""
     if selection.objects or selection.resources:
         return selection.objects
     return tuple(f"namespace/{name}" for name in selection.namespaces)
 
 
 def is_object(reference: str, selection: Selection, location: Location, key: bytes) -> bool:
-    """Whether TYPE/NAME means the object in this key. It can be in any namespace that is selected or named."""
+    """Whether TYPE/NAME refers to the object at this key, in any namespace that is selected or named."""
     resource, _, name = reference.partition("/")
     if name_of(key) != name or not is_resource(location.resource, resource):
         return False
@@ -161,7 +161,7 @@ def _no_match(description: str) -> RefusedError:
 
 
 def _possible_relatives(requested: Set[bytes], locations: Mapping[bytes, Location]) -> dict[bytes, Location]:
-    """Return the objects that are worth parsing. Only a cluster-scoped owner has dependents in other namespaces."""
+    """Return the possible owners and dependents. Only a cluster-scoped owner has dependents in other namespaces."""
     namespaces = {locations[key].namespace for key in requested if locations[key].resource != NAMESPACES}
     return {
         key: location
@@ -174,7 +174,7 @@ def _possible_relatives(requested: Set[bytes], locations: Mapping[bytes, Locatio
 def _read_relations(
     backup: Mapping[bytes, KeyValue], locations: Mapping[bytes, Location]
 ) -> tuple[dict[str, bytes], dict[bytes, list[bytes]]]:
-    """Return the key of each UID, and for each key those that its deletion can take along."""
+    """Return the key of each UID, and the keys of each object's dependents. A PVC's volume counts as a dependent."""
     key_by_uid: dict[str, bytes] = {}
     followers: defaultdict[str, list[bytes]] = defaultdict(list)
     for key, location in locations.items():

@@ -14,7 +14,7 @@ from etcd_operator.core.undelete.scope import Scope
 
 
 class Encoding(NamedTuple):
-    """What an API server needs to read a value.
+    """The encryption key and API version that an API server must support to decode a value.
 
     Attributes:
         encryption_key: "" if the value is not encrypted.
@@ -32,7 +32,7 @@ class Encoding(NamedTuple):
 
 
 class Candidate(NamedTuple):
-    """A selected object that does not exist. `stored` is None if it is unreadable."""
+    """A selected object that is missing from the running etcd. `stored` is None if it is unreadable."""
 
     key: bytes
     location: Location
@@ -48,17 +48,17 @@ class Candidate(NamedTuple):
         return is_custom(self.resource)
 
     def unless_named(self, effect: str) -> str | None:
-        """Return the obstacle for an effect that the user can accept."""
+        """Return the obstacle, unless the user has accepted the effect by naming the object explicitly."""
         return None if self.is_named else f"{effect} To restore it anyway, name it as {self.resource}/NAME."
 
 
 @dataclass(frozen=True, kw_only=True)
 class Undelete:
-    """What is known about the backup and the running cluster.
+    """The backup and the running cluster, as the rules see them.
 
     Attributes:
-        live_encodings: By resource, encodings of its live objects. They include each one that a selected object shares.
-        is_before_deletion: The backup is the moment before the deletion of the named objects began.
+        live_encodings: Encodings of live objects, by resource. Complete for the encodings of selected objects.
+        is_before_deletion: The recovery point is the revision just before the named objects' deletion began.
     """
 
     comparison: Comparison
@@ -68,7 +68,7 @@ class Undelete:
 
     @cached_property
     def is_exact(self) -> bool:
-        """Whether this deletion explains all that is missing. An object that exists again may have lost more since."""
+        """Whether this deletion explains all missing objects. A recreated object may have lost more since."""
         return self.is_before_deletion and self.scope.named.isdisjoint(self.comparison.live)
 
     def live(self, key: bytes) -> StoredObject | None:
@@ -82,7 +82,7 @@ class Undelete:
         return facts.stored if facts else None
 
     def is_alive(self, key: bytes) -> bool:
-        """Whether the running etcd is known to have the very object that the backup has, and keeps it."""
+        """Whether the running etcd is known to have the object with the backup's UID, and it is not terminating."""
         live, old = self.live(key), self.backed_up(key)
         return live is not None and old is not None and live.uid == old.uid and live.deleted_at is None
 
@@ -98,7 +98,7 @@ class Undelete:
 
     @cached_property
     def unretained_volumes(self) -> list[str]:
-        """The names of the selected live volumes whose disks Kubernetes erases when their claims are gone."""
+        """The names of the selected live volumes whose disks Kubernetes erases when their PVCs are deleted."""
         selected = ((key, live) for key, live in self.live_objects(VOLUMES).items() if key in self.comparison.selected)
         return [
             self.comparison.describe(key)
@@ -118,7 +118,7 @@ class Undelete:
 
     @cached_property
     def newcomers(self) -> Mapping[str, Mapping[bytes, StoredObject | None]]:
-        """The live Ingresses and volumes that the backup lacks. The others share a host or a disk on purpose."""
+        """The live Ingresses and volumes that are not in the backup. Older objects share a host or disk on purpose."""
         found: dict[str, dict[bytes, StoredObject | None]] = {"ingresses": {}, VOLUMES: {}}
         for key, facts in self.comparison.live.items():
             if (resource := self.comparison.resource_of(key)) in found and not self.is_alive(key):

@@ -1,7 +1,8 @@
-"""Keeps an undelete from erasing a disk, or from giving it a second user.
+"""Prevents an undelete from erasing a disk, or from attaching it to a second workload.
 
-Kubernetes reclaims a PersistentVolume as soon as no claim has the UID in its `claimRef`. A claim whose volume is gone
-or taken stays `Lost`, and keeps a StatefulSet from creating a new one. Each therefore returns only with the other.
+Kubernetes reclaims a PersistentVolume as soon as no PVC has the UID in its `claimRef`. A PVC whose volume is gone or
+bound elsewhere stays `Lost`, and prevents a StatefulSet from creating a new PVC. Each is therefore restored only if the
+other exists or is restored too.
 """
 
 import re
@@ -62,7 +63,7 @@ def check_volume_of_claim(state: Undelete, candidate: Candidate, returning: Cont
 
 
 def check_claims_of_stateful_set(state: Undelete, candidate: Candidate, returning: Container[bytes]) -> str | None:
-    """An empty claim would take the name of one whose disk may still have the data."""
+    """Skip a StatefulSet that would create an empty PVC in place of a PVC whose disk may still have the data."""
     if candidate.resource != "statefulsets":
         return None
     directory = candidate.location._replace(resource=CLAIMS).directory
@@ -76,9 +77,9 @@ def check_claims_of_stateful_set(state: Undelete, candidate: Candidate, returnin
 
 
 def detach_from_stateful_set(state: Undelete, change: Change) -> Change:
-    """Let a claim precede the StatefulSet that owns it, which would otherwise create an empty one.
+    """Drop a PVC's owner reference, so that it can be created before its StatefulSet creates an empty PVC.
 
-    With the reference, the garbage collector would delete the claim. The StatefulSet's controller adds it again.
+    With the reference, the garbage collector would delete the PVC. The StatefulSet controller adds it again.
     """
     resource_of, claim = state.comparison.resource_of, change.stored
     if claim is None or resource_of(change.key) != CLAIMS:
@@ -89,7 +90,7 @@ def detach_from_stateful_set(state: Undelete, change: Change) -> Change:
 
 
 def describe_former_volume(state: Undelete, key: bytes) -> str:
-    """If the key is that of a claim that was created again, name its former volume. Otherwise, return ""."""
+    """If the key belongs to a recreated PVC, name its former volume. Otherwise, return ""."""
     old, live = state.backed_up(key), state.live(key)
     if old is None or live is None or old.volume_name in ("", live.volume_name):
         return ""

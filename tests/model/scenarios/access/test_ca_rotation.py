@@ -14,6 +14,7 @@ from etcd_operator.controllers.cluster.status.events import events_for_status_ch
 from etcd_operator.core.kube.names import FORCE_CA_ROTATION, object_labels
 from etcd_operator.core.pki.inspection import split_bundle
 from etcd_operator.core.pki.issuing import generate_ca
+from model.scenarios.access import certificates
 from model.scenarios.access.certificates import GRACE, TrustChecker, request_rotation
 from model.simulator.etcd import Process
 from model.simulator.tls import is_trusted
@@ -313,6 +314,7 @@ def test_ca_switches_from_managed_to_provided_and_back(world: World) -> None:
 def test_fast_operator_clock_does_not_shorten_grace_period(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """The Secret's write time and the current time must come from the same clock."""
     monkeypatch.setitem(globals(), "GRACE", 30.0)
+    monkeypatch.setattr(certificates, "GRACE", 30.0)
     world.apply(spec())
     world.operator.clock_offset = timedelta(minutes=1)
     before = ca_certificate(world, "client")
