@@ -85,7 +85,7 @@ async def fetch_progress(address: str, port: int = PROGRESS_PORT) -> ProgressRep
 
 
 async def _is_behind_proxy(address: str) -> bool:
-    """Whether a proxy accepts connections in the pod's place. That of a service mesh can then stay silent too."""
+    """Whether a proxy, such as a service mesh sidecar, accepts the pod's connections. It may then never respond."""
     try:
         async with _connect(address, UNUSED_PORT):
             return True

@@ -29,7 +29,7 @@ class MigrationRecord:
     Attributes:
         fence_id: The ID of the attempt's fence, in hex.
         manifest: The API server's manifest at the time of the checks. It names the client certificate for the source.
-        servers: Client URLs of the source: first those that the API server uses, then those of the other members.
+        servers: Client URLs of the source: the API server's endpoints first, then the other members' URLs.
         switched: The target has the copied data and accepts writes, so the source stays fenced permanently.
     """
 

@@ -1,4 +1,4 @@
-"""Test that backups can be written to a store, read from it and deleted, and report what it already has."""
+"""Test that a store allows writes, reads and deletions, and report the backups that it already has."""
 
 import os
 from collections.abc import AsyncIterator

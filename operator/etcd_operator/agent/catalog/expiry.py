@@ -1,4 +1,4 @@
-"""Delete stored backups without an EtcdBackup's help: those that have expired, or those that the user names."""
+"""Delete stored backups that have no EtcdBackup, because they have expired or the user has named them."""
 
 import os
 from collections.abc import Sequence
@@ -28,9 +28,9 @@ async def expire(task: ExpiryTask, store: BackupStore, now: datetime) -> None:
 
 
 async def delete_backups(store: BackupStore, catalog: Catalog, names: Sequence[str]) -> None:
-    """Delete the backups and the segments that only they need. Raises `StoreError`.
+    """Delete the backups, and the segments that no other backup needs. Raises `StoreError`.
 
-    The manifests are deleted last, so that a rerun still finds out what the other files belong to.
+    The manifests are deleted last, so that a retry can still identify the remaining files.
     """
     for task in find_released_segments(catalog, set(names)):
         await prune(task, store)

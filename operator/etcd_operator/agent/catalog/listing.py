@@ -50,7 +50,7 @@ async def verify_backup(store: BackupStore, backup: StoredBackup) -> StoredBacku
 
 
 async def _read_intact_recording(store: BackupStore, schedule: str, damaged: list[str]) -> Recording:
-    """Download each segment, add the names of the damaged ones to `damaged`, and summarize the others."""
+    """Download each segment, add the names of damaged segments to `damaged`, and summarize the intact segments."""
     limit = asyncio.Semaphore(MAX_CONCURRENT_READS)
 
     async def is_intact(file: str) -> bool:

@@ -32,7 +32,7 @@ _RECORD_HEADER: Final = struct.Struct(">qqQQII")
 _LEASE: Final = struct.Struct(">qq")
 #: Follows the events: the revision at which the owner roles were listed, and their number.
 _OWNERS_HEADER: Final = struct.Struct(">qi")
-#: Instead of the number, if the names are those of the previous record in the segment.
+#: Replaces the number of roles if they are unchanged since the previous record in the segment.
 _SAME_OWNERS: Final = -1
 #: Precedes each name.
 _NAME_LENGTH: Final = struct.Struct(">H")
@@ -43,7 +43,7 @@ class Record:
     """One revision.
 
     Attributes:
-        lease_ttls: The granted seconds of each of `change.lease_ids`, or `core.snapshot.merge.ENDED_LEASE`.
+        lease_ttls: The granted TTL in seconds of each of `change.lease_ids`, or `core.snapshot.merge.ENDED_LEASE`.
         owners: The owner roles, as etcd listed them at this revision or a later one.
     """
 

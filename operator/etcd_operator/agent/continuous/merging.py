@@ -1,7 +1,6 @@
-"""Merges the stored segments into a downloaded base. `core.snapshot.merge` explains the two passes.
+"""Merges the stored segments into a downloaded base backup. `core.snapshot.merge` explains the two passes.
 
-Each pass streams the segments from the store, so they take no space on the disk. The first one finds everything that
-can be wrong with them.
+Each pass streams the segments from the store, so they need no disk space. The first pass does all the validation.
 """
 
 import asyncio
@@ -40,8 +39,8 @@ class MergeTarget:
     """The snapshot to build.
 
     Attributes:
-        compaction: The revision at which its history begins, -1 for that of the base, or None to keep no history.
-        check_size: Receives its size before it is written, while the base is on the disk. It can raise `AgentError`.
+        compaction: Its compacted revision. -1 keeps the base backup's, and None compacts at `revision`.
+        check_size: Called with its size before it is written beside the base backup. It can raise `AgentError`.
     """
 
     revision: int
@@ -61,7 +60,7 @@ class _Part:
 async def merge_segments(
     store: SegmentStore, manifest: BackupManifest, base: Path, output: Path, target: MergeTarget, progress: Progress
 ) -> BackupManifest | None:
-    """Write the snapshot to `output` and describe it. Return None if the base already has the revision.
+    """Write the snapshot to `output` and describe it. Return None if the base backup already has the revision.
 
     Raises:
         AgentError: The input is unusable, or the result does not fit.
@@ -72,7 +71,7 @@ async def merge_segments(
             return await _merge(store, manifest, base_file, output, target, progress)
     except InvalidSnapshotError as error:
         message = f"Cannot replay revisions on backup {manifest.name}. {error} {_describe_base_point(manifest)}"
-        # The base has the bytes that etcd sent, so it must not be reported as damaged.
+        # The base backup is exactly the snapshot that etcd sent, so it must not be reported as damaged.
         raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False) from error
     except DivergedError as error:
         cause = f"Revision {error.revision} does not continue the history of backup {manifest.name}."
@@ -133,7 +132,7 @@ async def _merge(
 
 
 def _describe_base_point(manifest: BackupManifest) -> str:
-    """Name what remains possible if no revision can be added to the base."""
+    """Name the base backup as the nearest recovery point, for errors that prevent any replay."""
     return f"The nearest restorable point is backup {manifest.name} itself, at revision {manifest.revision}."
 
 
@@ -144,7 +143,7 @@ class _FirstPass:
         self.parts: list[_Part] = []
         self._planner = planner
         self._progress = progress
-        #: Those of the revision at which the present timeline was entered, and of each one since.
+        #: One fingerprint per revision, starting at the revision where the replay entered the current timeline.
         self._fingerprints = array("Q", [planner.base_fingerprint])
 
     async def add_until_fork(self, parent: Timeline, branch: Branch) -> None:
@@ -186,7 +185,7 @@ class _FirstPass:
     def _add_segment(
         self, timeline: Timeline, stored: StoredSegment, content: bytes | Unusable, until: int
     ) -> Unusable | None:
-        """Compare the revisions that have been added with the segment's, and add its later ones."""
+        """Check the segment against the revisions that were already added, and add its remaining revisions."""
         if isinstance(content, Unusable):
             return content
         planner, fingerprints = self._planner, self._fingerprints

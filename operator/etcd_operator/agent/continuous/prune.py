@@ -1,4 +1,4 @@
-"""Delete a backup that retention has expired, and the segments that no remaining base needs."""
+"""Delete an expired backup, and the segments that no remaining base backup needs."""
 
 import asyncio
 import os
@@ -27,7 +27,7 @@ async def prune(task: PruneTask, store: BackupStore) -> None:
 
 
 async def _delete_until_locked(store: BackupStore, names: Sequence[str]) -> bool:
-    """Delete files, oldest first, and return whether all are gone. Locked ones are deleted with a later base."""
+    """Delete files, oldest first, and return whether all are gone. A later prune retries the locked files."""
     try:
         await store.delete(*names)
     except ObjectLockedError:  # One locked file prevents the whole request.

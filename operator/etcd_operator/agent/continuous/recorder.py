@@ -102,7 +102,7 @@ class Recorder:
         self._survey = Survey(task.schedule, self._cluster_key)
         self._listing: Listing | None = None
         self._listed_ms = 0
-        #: What was stored since the current listing began.
+        #: The spans that were uploaded since the current listing began.
         self._recent_spans: list[Span] = []
         self._cutter: Cutter | None = None
         self._pending: deque[_Upload] = deque()
@@ -136,7 +136,7 @@ class Recorder:
         return "The store has not accepted the last segment yet. Check its endpoint and its load." if is_slow else ""
 
     async def run(self) -> None:
-        """Record until the task is canceled, and then store what has been received."""
+        """Record until the task is canceled, and then upload the buffered revisions."""
         while self._recording is None:
             await self._list_segments()
         try:
@@ -189,12 +189,12 @@ class Recorder:
                 tasks.create_task(self._confirm_forever(reader, cluster_id, cutter, has_advanced))
 
     def _cutter_for(self, cluster_id: int, oldest_revision: int, revision: int) -> Cutter:
-        """Return the cutter that continues the timeline. The numbers are those of etcd. Raises `EtcdError`."""
+        """Return the cutter that continues the timeline. The arguments come from etcd. Raises `EtcdError`."""
         timeline = timeline_of(self._task.namespace, timeline_id_of(hex_id(cluster_id), self._task.history))
         if self._cutter is None or self._cutter.timeline != timeline:
             recording = self._recording_with_pending()
-            # After a restore, the first base does not wait for the recorder, which must therefore catch up. A new
-            # recording does not, so that enabling it puts no load on a busy cluster.
+            # After a restore, the first base backup may precede the recorder, which must therefore catch up. When
+            # continuous backup is first enabled, it starts at the current revision, to spare a busy cluster.
             start_revision = oldest_revision if recording.spans else revision
             self._start_after(
                 timeline, recording.last_revision(timeline) or start_revision, recording.last_tag(timeline)
@@ -202,7 +202,7 @@ class Recorder:
         assert self._cutter is not None
         if revision < self._cutter.last_revision:
             self._diverged_timeline = timeline
-        if timeline == self._diverged_timeline:  # Even once etcd has passed that revision, it has another history.
+        if timeline == self._diverged_timeline:  # It stays diverged after etcd passes that revision again.
             raise self._divergence_error(self._cutter)
         return self._cutter
 
@@ -218,7 +218,7 @@ class Recorder:
         return HistoryMarker(namespace=self._task.namespace, cluster=self._task.cluster, entry=entry)
 
     def _skip_to(self, revision: int, cause: str) -> Cutter:
-        """Leave a gap, after which the schedule takes a new base."""
+        """Leave a gap in the segments. The schedule then takes a new base backup."""
         assert self._cutter is not None
         if revision > self._cutter.last_revision:
             print(f"Revisions {self._cutter.last_revision + 1} to {revision} are not recorded: {cause}.", flush=True)
@@ -384,7 +384,7 @@ class Recorder:
         await self._list_backups()
 
     async def _list_backups(self) -> None:
-        """Update the listing. After an error, the previous one remains and ages, and the recording goes on."""
+        """Update the listing. After an error, keep the stale listing and continue to record."""
         started_ms, schedule = self._now_ms(), self._task.schedule
         try:
             files = await self._store.list()
@@ -421,13 +421,13 @@ class Recorder:
 
 
 def _should_extend(group: Sequence[Change]) -> bool:
-    """Whether the changes should wait for the next one, so that their leases are looked up together."""
+    """Whether to batch the next change with this group, so that their leases are looked up together."""
     is_small = len(group) < _MAX_GROUP_REVISIONS and len(group[-1].events) <= _SMALL_REVISION_BYTES
     return bool(group[0].lease_ids) and is_small
 
 
 def _newest(recording: Recording) -> Recording:
-    """Limit the size of a report to the most recent spans. Only those of one timeline can be ordered by revision."""
+    """Limit a report to the most recent spans. Revisions are comparable only within a timeline."""
     ends_ms = {span.timeline: span.until_ms for span in sorted(recording.spans, key=lambda span: span.until_ms)}
     spans = sorted(recording.spans, key=lambda span: (ends_ms[span.timeline], span.last_revision))[-MAX_REPORTED_SPANS:]
     invalid = sorted(recording.invalid, key=lambda span: span.since_ms)[-MAX_REPORTED_SPANS:]

@@ -1,4 +1,4 @@
-"""Reads the segments that follow a base, in the folders of all schedules."""
+"""Reads the segments that follow a base backup, from the folders of all schedules."""
 
 import asyncio
 import contextlib
@@ -70,14 +70,14 @@ def cannot_replay(cause: str, nearest_revision: int) -> AgentError:
 
 
 class Timeline:
-    """The segments of a timeline that do not end before a base or an origin. All methods can raise `AgentError`."""
+    """A timeline's segments from a base backup or a fork onward. All methods can raise `AgentError`."""
 
     def __init__(self, store: SegmentStore, segments: Iterable[StoredSegment]) -> None:
         self._store = store
         self._identities, _ = mounted_identities(os.environ)
         self._damaged: list[StoredSegment] = []
         self._retryable_errors: dict[StoredSegment, AgentError] = {}
-        #: The order does not depend on the listing, so that all members choose the same ones.
+        #: The order does not depend on the listing, so that all members choose the same segments.
         self.segments = sorted(segments, key=lambda stored: (stored.segment.name, stored.schedule))
 
     @classmethod
@@ -99,7 +99,7 @@ class Timeline:
         return cls(store, segments)
 
     async def route_to(self, revision: int, base: BackupManifest) -> list[Branch]:
-        """Return the result of `find_route` for this timeline's base."""
+        """Return the result of `find_route` for this timeline's base backup."""
         if any(revision <= stored.span.last_revision for stored in self.segments):
             return []  # This is the usual case, which needs no second listing.
         return find_route(Base.of(base), revision, Recording.join((await read_recordings(self._store)).values()))
@@ -119,7 +119,7 @@ class Timeline:
             return Unusable(str(error), error)
 
     async def download_each(self, segments: Sequence[StoredSegment]) -> AsyncGenerator[bytes | Unusable, None]:
-        """Yield the result of `download` for each segment in order, while the next ones are downloaded."""
+        """Yield the result of `download` for each segment in order, and prefetch the following segments."""
         downloads: deque[asyncio.Task[bytes | Unusable]] = deque()
         try:
             for stored in segments:
@@ -138,10 +138,10 @@ class Timeline:
         return Unusable(f"Segment {stored} is damaged. {error}")
 
     async def give_up(self, problem: Unusable | None, nearest_revision: int) -> AgentError:
-        """Return the error. Try to mark a damaged segment in the way, so that its schedule takes a new base."""
+        """Return the error for a stuck replay. Try to mark the damaged segment, which triggers a new base backup."""
         for stored, error in self._retryable_errors.items():
             if stored.span.first_revision <= nearest_revision + 1 <= stored.span.last_revision:
-                return error  # That segment may suffice, whatever is wrong with those that overlap it.
+                return error  # A retry of this segment may succeed, even if overlapping segments are damaged.
         if problem and problem.error:
             return problem.error
         intact = (stored.span for stored in self.segments if stored not in self._damaged)
@@ -169,15 +169,15 @@ class Timeline:
 async def locate(
     store: SegmentStore, base: BackupManifest, *, time: datetime | None, revision: int | None
 ) -> tuple[int, datetime | None]:
-    """Return a point that follows the base as a revision and a time. Only the segment with that point is read.
+    """Resolve a recovery point after the base backup to a revision and a time. Reads only the segment with it.
 
     Args:
-        time: The result is the last revision that had arrived at this time, and the time up to which it has all
-            writes. That is earlier if the recorder was interrupted.
-        revision: If `time` is None, the result is this revision, and its arrival if that is known and follows the base.
+        time: Return the last revision that had arrived by this time, and the time up to which no write is missing.
+            The latter is earlier if the recorder was interrupted.
+        revision: If `time` is None, return this revision, with its arrival time if a segment records it.
 
     Raises:
-        AgentError: The segment is missing or damaged, no key decrypts it, or the base is more recent than the time.
+        AgentError: The segment is missing or damaged, no key decrypts it, or the base backup is newer than `time`.
     """
     timeline = await Timeline.of_base(store, base)
     if revision and (route := await timeline.route_to(revision, base)):
@@ -215,9 +215,9 @@ async def _find_revision(timeline: Timeline, base: BackupManifest, time: datetim
 
 
 def _find_holders(segments: Sequence[StoredSegment], time_ms: int) -> tuple[list[StoredSegment], int]:
-    """Return the segments that can have the last revision of that time, and until when they have all writes.
+    """Return the segments that may have the last revision before `time_ms`, and until when no write is missing.
 
-    In a short interruption, these are the segments that the recorder caught up on, newest first, and the one before it.
+    During a short interruption, these are the catch-up segments, newest first, and then the last segment before it.
     """
     timed = [stored for stored in segments if stored.span.is_timed]
     if covering := [stored for stored in timed if stored.span.since_ms <= time_ms <= stored.span.until_ms]:
@@ -242,7 +242,7 @@ def _base_is_too_recent(base: BackupManifest, time: datetime) -> AgentError:
 
 async def _find_arrival(timeline: Timeline, base: BackupManifest, revision: int, reach: int) -> datetime | None:
     if revision <= base.revision:
-        return None  # The base alone has this revision, so no segment may stand in its way.
+        return None  # The base backup has this revision, so a damaged segment must not fail the restore.
     if revision > reach:
         raise await timeline.give_up(None, reach)
     return await _read_arrival(timeline, revision, start=base.latest_revision)

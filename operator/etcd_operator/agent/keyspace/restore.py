@@ -81,7 +81,7 @@ async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> d
     fetched = await fetch(store, name, path, progress, target)
     if fetched["stored_sha256"] != manifest.stored_sha256:
         raise AgentError(ErrorCode.STORE_ERROR, f"Backup {name} changed during the download.")
-    # A replay can end on a later timeline, such as that of a drill.
+    # A replay can end on a descendant timeline, such as a restore drill's.
     owner = {field: fetched[field] for field in ("namespace", "cluster", "cluster_id")}
     if refusal := describe_unusable_backup(task, replace(manifest, **owner)):
         return {"refusal": refusal}
@@ -98,7 +98,7 @@ async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> d
 
 
 def describe_unusable_backup(task: KeyRestoreTask, manifest: BackupManifest) -> str:
-    """Return why the keys of this backup must not be mixed with those of the cluster, or ""."""
+    """Return why this backup's keys must not be written to the cluster, or ""."""
     if task.sha256 not in ("", manifest.snapshot_sha256):
         return f"Backup {manifest.name} in the store is not the one that was selected: its digest has changed."
     if manifest.cluster_id not in task.lineage:
@@ -205,7 +205,7 @@ class KeyRestore:
         return {"keys": len(changes.writes)}
 
     async def _create(self, comparison: Comparison, confirmed: Changes) -> dict[str, Any]:
-        """Create those of the confirmed keys that the objects from after the preview still allow."""
+        """Create the confirmed keys, except for keys that conflict with objects created since the preview."""
         pending, written = {change.key for change in confirmed.writes}, set[bytes]()
         for keys in build_rounds(confirmed.writes, comparison.resource_of):
             # Nothing may rely on an object that is missing after its round.
@@ -249,7 +249,7 @@ class KeyRestore:
         return replace(comparison, live=live)
 
     async def _read_encodings(self, comparison: Comparison, prefix: bytes) -> dict[str, set[Encoding]]:
-        """Read the live objects of each resource, until they have shown all encodings of the selected ones."""
+        """Read the live objects of each resource until every encoding of the selected objects has been seen."""
         wanted: defaultdict[str, set[Encoding]] = defaultdict(set)
         for key, facts in comparison.selected.items():
             wanted[comparison.resource_of(key)].add(Encoding.of(facts, comparison.resource_of(key)))
@@ -277,7 +277,7 @@ class KeyRestore:
         return report
 
     async def _check_writable(self) -> MemberReport:
-        """An alarm can begin between two transactions, and etcd may not apply NOSPACE to nested ones."""
+        """An alarm can begin between two transactions, and etcd may not apply NOSPACE to nested transactions."""
         report = await self._read_status()
         if report.alarms:
             raise RefusedError(f"etcd has a {report.alarms[0].kind} alarm. Resolve that first.")

@@ -1,4 +1,4 @@
-"""Download a snapshot from a member or a store, and print what takes its space.
+"""Download a snapshot from a member or a store, and print a report of its space usage.
 
 The report is too large for a termination message, so it goes to the log. Before that, the last line of the log is the
 progress, as "PHASE DONE TOTAL" in bytes.

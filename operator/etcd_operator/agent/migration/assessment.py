@@ -122,7 +122,7 @@ def advertised_urls(given: Sequence[str], members: MemberList) -> list[str]:
 def choose_endpoints(
     given: Sequence[str], answers: Answers, members: MemberList, service_urls: Collection[str]
 ) -> tuple[str, ...]:
-    """Return the direct URLs, then the others that work, then the given ones that are down but may return."""
+    """Return the direct URLs, then the other working URLs, then the configured URLs that are currently down."""
     working = _voter_reports(answers, members)
     down = [url for url in given if isinstance(answers[url], EtcdError)]
     chosen = list(dict.fromkeys([*_direct_urls(answers, members, service_urls), *working, *down]))[:MAX_ENDPOINTS]

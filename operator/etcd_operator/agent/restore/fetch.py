@@ -5,7 +5,8 @@ of `etcdctl snapshot save`. It gets its final name only after it is verified aga
 file). The file is not fsynced, because it is used immediately and the work restarts after a node crash. The termination
 message contains the manifest.
 
-With a revision, the recorded revisions up to that one are merged into the backup. The returned manifest then describes
+With a revision, the segments up to that revision are merged into the backup. The returned manifest then
+describes
 the merged file, which is the same in every pod.
 """
 

@@ -1,7 +1,7 @@
-"""Test the recorded revisions: merged into one base, they must give the keys of a later base.
+"""Test the segments: replaying them onto a base backup must produce the keys of a later base backup.
 
-The first container writes the merged snapshot, and the last one queries an etcd that serves it. That etcd may expire
-leases meanwhile. The comparison reads the later base's revision, which such deletions do not change.
+The first container writes the merged snapshot, and the last container queries an etcd that serves it. That etcd may
+expire leases meanwhile. The comparison reads at the later backup's revision, so those deletions do not affect it.
 """
 
 import os
@@ -55,7 +55,7 @@ async def prepare(task: ReplayTestTask, store: BackupStore, folder: Path, progre
 
 
 async def compare(task: ReplayTestTask, store: BackupStore, etcd: Endpoint) -> None:
-    """Raise `AgentError` unless the etcd with the merged snapshot has the keys of the later base."""
+    """Raise `AgentError` unless the etcd with the merged snapshot has the keys of the later base backup."""
     base, expected = await _read_bases(task, store)
     if base.latest_revision >= expected.revision:
         return  # The snapshots overlap, so there may be no revision to test.

@@ -28,7 +28,7 @@ def check_volume_space(volume: Path, snapshot_bytes: int, *, downloaded_bytes: i
 
 
 def check_merged_size(volume: Path, base_bytes: int, quota_bytes: int, merged_bytes: int) -> None:
-    """Raise `AgentError` unless a merged snapshot fits beside its base, and then beside the restored database."""
+    """Raise `AgentError` unless a merged snapshot fits beside its base backup, and beside the restored database."""
     check_quota(merged_bytes, merged_bytes, quota_bytes)
     check_volume_space(volume, merged_bytes, downloaded_bytes=min(base_bytes, merged_bytes))
 

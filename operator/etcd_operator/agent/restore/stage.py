@@ -108,7 +108,7 @@ def _advanced(manifest: BackupManifest, revision: int) -> BackupManifest:
 
 
 async def _import(store: Readable, name: str, path: Path, quota_bytes: int, progress: Progress) -> dict[str, Any]:
-    """Import the file `name`. Raises `AgentError` if `name` is that of a backup, which then has no manifest."""
+    """Import the snapshot file `name`. Raises `AgentError` if `name` is a backup whose manifest is missing."""
     if IMPORT_VARIABLE not in os.environ:
         message = f"Backup {name} does not exist in the store. To import a file, set snapshot.path instead of name."
         raise AgentError(ErrorCode.BACKUP_NOT_FOUND, message, retryable=False)

@@ -26,7 +26,7 @@ class Readable(Protocol):
 
 
 class SegmentStore(Readable, Protocol):
-    """What a replay needs. It uses `put` only to mark a damaged segment, and works without that permission."""
+    """The store operations of a replay. `put` only marks damaged segments, so read-only access is enough."""
 
     async def put(self, name: str, content: bytes) -> None:
         """Write a small object."""

@@ -29,7 +29,7 @@ class BucketSettings:
 
     Attributes:
         kind: "s3", "gcs" or "azure".
-        url: What precedes the name of an object in messages.
+        url: The base URL that messages show before an object's name.
         config: obstore's configuration for this kind of store.
         endpoint: The S3 endpoint without the bucket in its host name.
         ca: Path of a file with CA certificates to trust in addition to the public ones.
@@ -64,7 +64,7 @@ class MountedCredentials:
         self._loaded_names: set[str] = set()
 
     def load(self) -> None:
-        """Copy the Secret's present keys to the environment, and remove those that it no longer has."""
+        """Copy the Secret's current keys to the environment, and unset the keys that were removed from it."""
         for name in _CREDENTIAL_VARIABLES:
             try:
                 os.environ[name] = (self._folder / name).read_text(errors="replace")

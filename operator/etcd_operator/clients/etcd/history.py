@@ -30,7 +30,7 @@ MAX_BACKLOG_BYTES: Final = 32 * 2**20
 #: With etcd's default limit for a request, this many puts are always within `MAX_BACKLOG_BYTES`.
 _FIRST_SAMPLE_REVISIONS: Final = 15
 _SAMPLE_GROWTH: Final = 4
-#: That of WatchResponse in api/etcdserverpb/rpc.proto.
+#: The number of the field WatchResponse.events in api/etcdserverpb/rpc.proto.
 _EVENTS_FIELD: Final = 11
 #: A fixed flow control window limits the data that gRPC buffers.
 _STREAM_OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 4 * 2**20))
@@ -48,7 +48,7 @@ class Change:
     Attributes:
         events: The events in their order, as a serialized WatchResponse.
         lease_ids: The leases that its puts attach keys to.
-        fingerprint, previous_fingerprint: Those of this revision and the one before it. See `core.etcd.fingerprint`.
+        fingerprint, previous_fingerprint: For this revision and the preceding revision. See `core.etcd.fingerprint`.
     """
 
     revision: int
@@ -59,7 +59,7 @@ class Change:
 
 
 class ResponseTooLargeError(EtcdError):
-    """The next revisions exceed `MAX_RESPONSE_BYTES`. Like compacted ones, they cannot be recorded."""
+    """The next revisions exceed `MAX_RESPONSE_BYTES`. Like compacted revisions, they cannot be recorded."""
 
     def __init__(self) -> None:
         super().__init__(ErrorKind.COMPACTED, f"the next revisions exceed {MAX_RESPONSE_BYTES >> 20} MiB")
@@ -237,7 +237,7 @@ class _Writes:
 
     @property
     def added_keys(self) -> int:
-        """The number of created keys minus that of deleted ones."""
+        """The net change in the number of keys."""
         return len([pair for pair in self._puts if pair.version == 1]) - len(self._deleted_keys)
 
     def fingerprint(self, key_count: int) -> int:

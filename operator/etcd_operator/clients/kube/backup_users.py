@@ -52,7 +52,7 @@ def _named_backups(source: Source) -> tuple[str | None, ...]:
 
 
 def _unselected_base(source: Source) -> str | None:
-    """A named base needs no entry of this kind, because the segments that follow a base remain with it."""
+    """Return a wildcard for the base backups that a selection may pick. A named backup keeps its own segments."""
     if source.name or not source.needs_selection:
         return None
     if source.schedule_ref:

@@ -38,7 +38,7 @@ async def find_bindings(
     same_target_as: Manifest | None = None,
     refresh: bool,
 ) -> ListedBindings:
-    """List the ApiServerBindings that reference an EtcdCluster, as their main one or in an override.
+    """List the ApiServerBindings that reference an EtcdCluster, as their main cluster or in an override.
 
     Args:
         namespaces: Where to look. None means all namespaces.

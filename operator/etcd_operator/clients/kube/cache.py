@@ -2,7 +2,7 @@
 
 The cache can lag behind the API server, by a different amount for each kind. It holds all of the operator's watched
 custom resources. For other kinds, it holds only objects with the operator's managed-by label. An object may therefore
-exist although the cache does not return it. See docs/design.md for what callers may conclude.
+exist although the cache does not return it. See docs/design.md for the guarantees to callers.
 
 Whatever the cache cannot answer is read from the API server: a kind without a working watch, and an object whose entry
 has no content, because it exceeds a size limit or has changed in an unknown way.
@@ -207,7 +207,7 @@ class WatchCache:
             synced[resource.kind] = synced.get(resource.kind, True) and store.state is WatchState.WATCHING
         return synced
 
-    # --- Updates from the watches. `namespace` is that of the watch, and None for all namespaces.
+    # --- Updates from the watches. `namespace` is the watched namespace, or None for all.
 
     def expect(self, resource: Resource, namespace: str | None) -> None:
         """Announce a watch that is about to start."""
@@ -264,7 +264,7 @@ class WatchCache:
             self.delete(resource, known.location, version_of(raw))
 
     def record_read(self, resource: Resource, expected: Iterable[Entry], manifests: Sequence[Manifest]) -> None:
-        """Store the result of a live read. `expected` is what `entries` returned before the request was sent."""
+        """Store the result of a live read. `expected` is the result of `entries` from before the request was sent."""
         returned = {(raw["metadata"].get("namespace"), raw["metadata"]["name"]) for raw in manifests}
         for entry in expected:
             store = self._store(resource, entry.namespace)

@@ -1,4 +1,4 @@
-"""Holds the objects of the watch cache, and decides which of two updates is the later one.
+"""Holds the objects of the watch cache, and decides which of two updates is newer.
 
 Updates arrive in any order, because they come from a watch and from the responses to the operator's own requests.
 Objects are stored as compressed JSON, because parsed objects are many times larger.
@@ -104,7 +104,7 @@ class _Tombstone(NamedTuple):
 
 
 class Store:
-    """The objects of one watch: those of one kind, in one namespace or in all."""
+    """The objects of one watch, which covers one kind in one namespace or in all namespaces."""
 
     def __init__(self, usage: MemoryUsage) -> None:
         self.state = WatchState.LISTING

@@ -24,7 +24,7 @@ async def find_controllers(
     listed = await find_bindings(cache, binding_namespaces(cluster, watch_namespaces), location, refresh=refresh)
     groups = []
     for binding in (KubeObject(raw) for raw in listed.items if cluster_of_binding(raw) == location):
-        # After a rebuild, the binding is new, and only the record shows that its control plane has kept running.
+        # After a disaster recovery, the binding has no status. Only the record shows that it was already bound.
         record = ApiServer.of(binding.raw).record_name
         is_bound = binding.status.get("clusterID") or await cache.get(CONFIGMAPS, binding.namespace, record)
         groups.append(Controllers(binding=binding, is_bound=bool(is_bound)))

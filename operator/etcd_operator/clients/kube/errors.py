@@ -82,7 +82,7 @@ class Forbidden(KubeError):
 
     @property
     def expansion_unsupported(self) -> bool:
-        """Whether a claim has no StorageClass, or one that does not allow expansion.
+        """Whether a PVC has no StorageClass, or its StorageClass does not allow expansion.
 
         The API server has no structured form of this error (plugin/pkg/admission/storage/persistentvolume/resize).
         """

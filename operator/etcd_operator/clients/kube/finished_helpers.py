@@ -50,7 +50,7 @@ class FinishedHelpers:
         self.store.delete(location, version or (known.version if known else 0), self._clock())
 
     def mark_used(self, locations: Iterable[Location]) -> None:
-        """Renew these objects, and drop the unused ones."""
+        """Mark these objects as recently used, and evict the unused objects."""
         now = self._clock()
         for location in locations:
             self._used_at[location] = now

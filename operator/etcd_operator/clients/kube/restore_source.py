@@ -95,7 +95,7 @@ async def resolve_restore_source(
 
 
 async def read_known_cluster(reader: Reader, namespace: str, name: str) -> KnownCluster:
-    """Read what the EtcdCluster and its EtcdBackups add to the catalog of a store."""
+    """Read the timeline ID and restore history from the EtcdCluster and its EtcdBackups."""
     raw = await reader.get(ETCDCLUSTERS, namespace, name)
     status = EtcdCluster.model_validate(raw).status if raw else None
     return known_cluster_of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))

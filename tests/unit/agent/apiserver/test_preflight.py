@@ -51,15 +51,19 @@ def run_probe(current: StorageConfig | None, monkeypatch: pytest.MonkeyPatch, **
     return probe_etcd(storage("a", "b"), current)
 
 
+def has_same_cluster_id(probe: PreflightProbe) -> bool:
+    return probe.is_same_keyspace(storage("x"), storage("a", "b"))
+
+
 def test_cluster_id_is_read_from_each_endpoint(monkeypatch: pytest.MonkeyPatch) -> None:
     probe = run_probe(storage("x", "y"), monkeypatch, a=0xC0FFEE, b=0xC0FFEE, x=0xC0FFEE)
     assert probe.target_ids == dict.fromkeys(("http://a:1", "http://b:1"), "c0ffee")
     assert probe.current_ids == {"http://x:1": "c0ffee"}
     assert probe.current_errors == {"http://y:1": "nothing listens there"}
-    assert probe.same_cluster
+    assert has_same_cluster_id(probe)
     assert probe.comparison is None
-    assert not run_probe(storage("x", "y"), monkeypatch, a=1, b=1, x=1, y=2).same_cluster
-    assert not run_probe(storage("x"), monkeypatch, a=1, b=1).same_cluster
+    assert not has_same_cluster_id(run_probe(storage("x", "y"), monkeypatch, a=1, b=1, x=1, y=2))
+    assert not has_same_cluster_id(run_probe(storage("x"), monkeypatch, a=1, b=1))
 
 
 def test_data_is_compared_if_cluster_or_prefix_differs(monkeypatch: pytest.MonkeyPatch) -> None:
