@@ -97,6 +97,7 @@ def check_switch(
     is_bound = _is_already_bound(task, pod, configured, target)
     current = _etcd_to_compare(task, pod, files, is_bound=is_bound)
     probe = prober(target, current)
+    # If the current etcd was not reached, only the binding's annotation can show that it is the target.
     same_etcd = probe.is_same_keyspace(configured, target) if probe.current_ids else is_bound
 
     _check_cluster_ids(task.cluster_id, probe.target_ids)

@@ -152,7 +152,7 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     """Ensure that the backup exists in the store. Raises `AgentError`.
 
     Returns:
-        The fields of the manifest, "locked_until" if the store reports a retention period, and the fields from `_survey`.
+        The fields of the manifest, "locked_until" if the store reports a retention period, and `_survey`'s fields.
     """
     try:
         result = await _ensure_stored(task, store, client, progress)

@@ -40,7 +40,7 @@ async def delete_backups(store: BackupStore, catalog: Catalog, names: Sequence[s
         try:
             await store.delete(*(match[0] for match in data_files if match[1] == name), manifest_name(name))
             print(f"Deleted backup {name}.", flush=True)
-        except ObjectLockedError as error:  # A legal hold on one backup must not keep the others.
+        except ObjectLockedError as error:  # A legal hold on one backup must not block the deletion of the others.
             lock = error
     if lock:
         raise lock

@@ -51,7 +51,7 @@ async def _find_point_before_deletion(query: Query, store: BackupStore) -> tuple
             break
         await wait_for_next_segment()
     if not catalog.bases or catalog.recorded_until < query.deletion.requested_at:
-        return None  # If the recorder lags, the last recorded deletion may belong to an earlier object with the same name.
+        return None  # If the recorder lags, the last recorded deletion may be of an earlier object with this name.
     deletion = await find_deletion(store, catalog.bases, query.deletion.selection)
     if deletion is None:
         return None

@@ -1,11 +1,12 @@
-"""Divides the revisions of one timeline into segments, and decides which times each segment vouches for.
+"""Divides the revisions of one timeline into segments, and decides which time range each segment covers.
 
-Events have no time, so a revision is stamped on arrival. That is a good estimate only while the watch keeps up. The
+Watch events have no timestamp, so a revision is stamped on arrival. That is accurate only while the watch keeps up. The
 recorder therefore *confirms* every second that it has all acknowledged writes. If confirmations pause while etcd
 accepts writes, no segment covers that period. See `core.continuous.segments.MAX_INTERRUPTION_MS`.
 
-Rolled-back volumes reuse revisions. A new recorder must notice that without decrypting a segment, so each segment's
-name has a *tag*: a hash of its last revision's fingerprint. The hash has a key, to hinder guessing a value from it.
+etcd reuses revisions if it restarts on an older copy of its volumes. A new recorder must detect that without decrypting
+a segment, so each segment's name has a *tag*: an HMAC of its last revision's fingerprint. A plain hash would let a
+reader of the store guess values.
 """
 
 import hmac
@@ -19,7 +20,7 @@ from etcd_operator.core.continuous.segments import TAG_CHARS, Segment, Span
 from etcd_operator.core.etcd.fingerprint import can_be_same_revision, has_checksum
 
 MAX_SEGMENT_BYTES: Final = 8 * 2**20
-#: The longest pause between confirmations that leaves no hole. It allows for an election. A restore to a time can
+#: The longest pause between confirmations that leaves no gap. It allows for an election. A restore to a time can
 #: therefore lack the writes of the last seconds before it.
 MAX_DELAY_MS: Final = 5000
 #: A tag begins with this many characters that identify its key.

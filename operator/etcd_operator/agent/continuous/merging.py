@@ -158,7 +158,7 @@ class _FirstPass:
         self._fingerprints = array("Q", [fingerprint_of((), (), planner.keys)])
 
     async def add(self, timeline: Timeline, until: int) -> None:
-        """Add the revisions up to `until`. Of overlapping segments, any intact one will do, but all must agree."""
+        """Add the revisions up to `until`. Overlapping segments are interchangeable, but must agree."""
         planner, start = self._planner, self._planner.revision
         needed = [
             stored

@@ -1,9 +1,9 @@
 """Record every revision of an etcd cluster in the store, until the pod is stopped.
 
 The recorder has no state apart from the store, and only ever adds files. It can therefore be killed at any time, and
-several can run at once. It follows the cluster through restores, because it reads the timeline from etcd.
-After each restore, the operator also replaces it with one that stores where the new timeline comes from.
-If etcd turns out to have another history than the store, the recorder reports that, and waits to be replaced.
+several can run at once. It follows the cluster through restores, because it reads the cluster ID from etcd. After each
+restore, the operator also replaces the pod, so that the new recorder stores the fork. If etcd's revisions diverge from
+the stored revisions, the recorder reports that, and waits to be replaced.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 from etcd_operator.core.snapshot.merge import ENDED_LEASE
 
 CONFIRM_SECONDS: Final = 1.0
-#: The least time between two batches of revisions. Each costs one Raft entry, which lists the roles.
+#: The minimum time between two batches of revisions. Each costs one Raft entry, which lists the roles.
 BATCH_SECONDS: Final = 0.25
 #: The TTLs of the leases in this many small revisions are requested at once. Some clients grant a lease for each put.
 _MAX_GROUP_REVISIONS: Final = 64
@@ -52,7 +52,7 @@ STORE_RETRY_SECONDS: Final = 5.0
 #: The store's client retries for minutes before it reports an error. The report names the store after this time.
 SLOW_UPLOAD_SECONDS: Final = 20.0
 _WATCH_STALL_SECONDS: Final = 30.0
-#: While this much waits for the store, the recorder stops reading. etcd's history then serves as the buffer.
+#: While this many bytes await upload, the recorder stops reading. etcd's history then serves as the buffer.
 MAX_PENDING_BYTES: Final = 16 * 2**20
 _MAX_PENDING_SEGMENTS: Final = 1000
 #: After this time it also closes its watch, which could otherwise resume with a backlog of any size.
@@ -73,7 +73,7 @@ class _BacklogError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _Upload:
-    """A segment that waits for the store. `preceding_idle` is the cutter's `idle_span` before it."""
+    """A segment that awaits upload. `preceding_idle` is the cutter's `idle_span` before it."""
 
     segment: Segment
     content: bytes
@@ -152,7 +152,7 @@ class Recorder:
             raise
 
     def _now_ms(self) -> int:
-        """Return the time, which stands still while the node's clock is set back."""
+        """Return a time that never decreases, even if the node's clock is set back."""
         self._latest_ms = max(self._latest_ms, int(self._clock() * 1000))
         return self._latest_ms
 

@@ -58,7 +58,7 @@ class StoredSegment:
 
 
 class Unusable(NamedTuple):
-    """Why a segment cannot be replayed, as a sentence, and the error if it is the store or the key that is at fault."""
+    """Why a segment cannot be replayed, as a sentence. `error` is set for a store or decryption error."""
 
     cause: str
     error: AgentError | None = None

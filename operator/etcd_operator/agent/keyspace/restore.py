@@ -208,7 +208,7 @@ class KeyRestore:
         """Create the confirmed keys, except for keys that conflict with objects created since the preview."""
         pending, written = {change.key for change in confirmed.writes}, set[bytes]()
         for keys in build_rounds(confirmed.writes, comparison.resource_of):
-            # Nothing may rely on an object that is missing after its round.
+            # Drop the objects that are still missing after their round, so that their dependents are skipped.
             possible = {
                 key: facts for key, facts in comparison.selected.items() if key in pending or key in comparison.live
             }

@@ -23,7 +23,7 @@ from etcd_operator.core.protobuf import encode_fields
 #: For one response of a watch, which has up to 1,000 whole revisions (etcd's `watchBatchMaxRevs`). Parsing can take ten
 #: times as much memory. A watch could ask for fragments instead, but etcd needs minutes to split a large deletion.
 MAX_RESPONSE_BYTES: Final = 16 * 2**20
-#: For each response, etcd loads all that a watch is behind, under a lock that writes need (etcd-io/etcd#22264).
+#: For each response, etcd loads the watch's whole backlog, under a lock that writes need (etcd-io/etcd#22264).
 #: At these limits, that delays a write by about 50 ms.
 MAX_BACKLOG_REVISIONS: Final = 10_000
 MAX_BACKLOG_BYTES: Final = 32 * 2**20
@@ -90,7 +90,7 @@ class HistoryReader:
         await self._channel.close()
 
     async def head(self) -> tuple[int, int]:
-        """Return the cluster ID and the revision. A quorum confirms that no acknowledged write has a higher one."""
+        """Return the cluster ID and the current revision, from a linearizable read."""
         with _etcd_errors():
             request = rpc.RangeRequest(key=b"\0", count_only=True)
             header = (await self._keys.Range(request, timeout=_TIMEOUT_SECONDS)).header

@@ -10,7 +10,7 @@ from etcd_operator.core.kube.names import Manifest
 
 
 def any_base_of(source: str) -> str:
-    """Stand for the backup that a restore has yet to select. `source` is a schedule's name, or the URL of a store."""
+    """Return a wildcard for a backup that is not selected yet. `source` is a schedule's name, or a store's URL."""
     return f"any of {source}"
 
 

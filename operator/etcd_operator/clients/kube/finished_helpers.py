@@ -32,7 +32,7 @@ class FinishedHelpers:
         self._used_at: OrderedDict[Location, float] = OrderedDict()
 
     def update(self, entry: Entry) -> None:
-        """Take note of a version of an object. The result of a pod that a deletion has interrupted does not count."""
+        """Record a version of an object. Ignores the result of a pod that was interrupted by its deletion."""
         if HELPER_TERM not in entry.terms or not entry.content:
             return
         helper = KubeObject(entry.parse())

@@ -37,7 +37,7 @@ from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import SetStatus
 from etcd_operator.core.undelete.request import deletion_query
 
-#: The data that a source means or why that is unknown, and the run of the pod that selects it, if it needs one.
+#: The resolved source or the reason why it is unresolved, and the selection pod's run, if a pod is needed.
 Resolution = tuple[RestoreSource | Problem, StoreRun | None]
 
 
@@ -76,7 +76,7 @@ async def resolve_source(
 
 
 def _restore_command(owner: CustomResource, source: Source, cluster: EtcdCluster) -> str:
-    """Return the `Query.command`. A point in the manifest of a cluster must be corrected there, and so gets none."""
+    """Return the `Query.command`. A cluster's bootstrap source has none, because its manifest must be corrected."""
     namespace, name = cluster.metadata.namespace, cluster.metadata.name
     is_rebuild = isinstance(owner, EtcdCluster) and source.is_latest
     if source.schedule_ref and (is_rebuild or isinstance(owner, EtcdRestore)):

@@ -12,13 +12,13 @@ from typing import Final
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.presence import fingerprint
-from etcd_operator.core.backup.restore_history import acceptances, forks, latest_acceptances, site_ids
+from etcd_operator.core.backup.restore_history import latest_acceptances, site_ids
 from etcd_operator.core.backup.retention import AgingBackup, Limits, expired_backups, last_of_each_timeline
 from etcd_operator.core.backup.scheduled_names import is_extra_base, parse_scheduled_time
 from etcd_operator.core.backup.succession import Succession, compare_backups, protect_passed_over
 from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
 from etcd_operator.core.catalog.selection import Point, Query, select, stored_contents
-from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timelines, came_with
+from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timelines, backup_acceptances
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from etcd_operator.core.timetable import Timetable
@@ -120,11 +120,7 @@ def _compare_with_latest(catalog: Catalog, query: Query, latest: Point) -> Succe
     """Find the backups that may have data which the latest point lacks, even though the selection is unambiguous."""
     timelines = Timelines.of(catalog, query.cluster)
     ancestry, history = _ancestry(timelines, latest), timelines.histories[latest.cluster_key]
-    fork_of = {fork.child: fork for fork in forks(history)}
-    explicit = [
-        choice.time for choice in acceptances(history) if not came_with(choice, fork_of.get(choice.timeline_id))
-    ]
-    series = _taken_since(catalog.bases, max(explicit, default=None))
+    series = _taken_since(catalog.bases, max((choice.time for choice in backup_acceptances(history)), default=None))
     recent = _taken_since(series, timelines.accepted_at(ancestry[0].timeline))
     chosen = [base for base in recent if any(ancestor.includes(base) for ancestor in ancestry)]
     contents = {base.name: replace(stored_contents(base), has_segments=bool(catalog.recordings)) for base in series}

@@ -8,10 +8,10 @@ from typing import Annotated
 from pydantic import BaseModel, Field, ValidationError
 
 from etcd_operator.api.catalog import CatalogSummary, StoredPoint
-from etcd_operator.core.backup.restore_history import acceptances, forks
+from etcd_operator.core.backup.restore_history import acceptances
 from etcd_operator.core.catalog.selection import Candidate
 from etcd_operator.core.catalog.summary import MAX_HELD, MAX_HISTORIES
-from etcd_operator.core.catalog.timelines import KnownCluster, Timeline, Timelines
+from etcd_operator.core.catalog.timelines import KnownCluster, Timeline, Timelines, backup_acceptances
 from etcd_operator.core.continuous.segments import timeline_of
 
 # The names become part of commands for the user, and anyone who can write to the store can choose them.
@@ -106,7 +106,5 @@ def _as_news(cluster: KnownCluster, summary: CatalogSummary) -> KnownCluster:
     """
     if not any(head.cluster_id == cluster.timeline_id and head.backup for head in summary.histories or ()):
         return cluster
-    restored_at = {fork.child: fork.time for fork in forks(cluster.history)}
-    choices = (choice for choice in acceptances(cluster.history) if choice.timeline_id in restored_at)
-    applied = {choice.entry for choice in choices if choice.time <= restored_at[choice.timeline_id]}
+    applied = {choice.entry for choice in set(acceptances(cluster.history)) - set(backup_acceptances(cluster.history))}
     return replace(cluster, history=tuple(entry for entry in cluster.history if entry not in applied))

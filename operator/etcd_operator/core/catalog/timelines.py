@@ -19,7 +19,7 @@ A timeline that has not ended is a *head*. The latest recovery point is defined 
 Revisions of different timelines are never compared, because a restore's revision bump is derived from the clock.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import cached_property, lru_cache
@@ -259,12 +259,8 @@ class Timelines:
     @cached_property
     def _accepted_while_running(self) -> frozenset[str]:
         """The IDs of timelines that the user accepted through a backup, as opposed to through a restore's source."""
-        return frozenset(
-            choice.timeline_id
-            for cluster, history in self.histories.items()
-            for choice in acceptances(history)
-            if not came_with(choice, self._forks_by_child[cluster].get(choice.timeline_id))
-        )
+        choices = chain.from_iterable(map(backup_acceptances, self.histories.values()))
+        return frozenset(choice.timeline_id for choice in choices)
 
     def _has_taken_over(self, timeline: Timeline) -> bool:
         ancestors = [ancestor.timeline for ancestor in self.ancestry(timeline)[1:]]
@@ -315,6 +311,12 @@ def _last_sites(catalog: Catalog) -> dict[str, set[str]]:
 def came_with(choice: Acceptance, fork: Fork | None) -> bool:
     """Whether the acceptance comes from the restore that caused the fork, as opposed to a later accepted backup."""
     return fork is not None and choice.time <= fork.time
+
+
+def backup_acceptances(history: Collection[str]) -> list[Acceptance]:
+    """Return the acceptances that backups recorded, without the acceptances that came with restores."""
+    fork_of = {fork.child: fork for fork in forks(history)}
+    return [choice for choice in acceptances(history) if not came_with(choice, fork_of.get(choice.timeline_id))]
 
 
 def has_recorded_writes(recording: Recording, timeline: str) -> bool:

@@ -1,12 +1,12 @@
-"""Tells apart the writes that two histories have at one revision.
+"""Detects whether two copies of an etcd cluster's data have different writes at the same revision.
 
-Rolled-back volumes keep the cluster ID and reuse revisions. A *fingerprint* has a 32-bit checksum of a revision's
-writes, and above it the number of keys after them. It is the same whether it comes from a watch or from a snapshot.
-The number shows earlier deletions, of which a compaction leaves no other trace.
+An older copy of the volumes keeps the cluster ID and reuses revisions. A *fingerprint* has a 32-bit checksum of a
+revision's writes in its low bits, and the resulting key count in its high bits. It is the same whether it comes from a
+watch or from a snapshot. The key count reveals earlier deletions, of which a compaction leaves no other trace.
 
 In old etcd releases, a compaction removes the deletions at the compacted revision, and a watch that starts there omits
 them (etcd-io/etcd#18089 and #19179). Deletions therefore count only in a revision without a put. If such a release has
-removed only some of them so far, the revision looks like another one. That is safer than to join two histories.
+removed only some of them so far, the fingerprints differ. That is safer than joining two timelines.
 """
 
 import zlib
@@ -32,7 +32,7 @@ def has_checksum(fingerprint: int) -> bool:
 
 
 def can_be_same_revision(first: int, second: int) -> bool:
-    """Return whether two fingerprints can stand for the same writes."""
+    """Return whether two fingerprints may describe the same writes."""
     if has_checksum(first) and has_checksum(second):
         return first == second
     return first >> _CHECKSUM_BITS == second >> _CHECKSUM_BITS

@@ -46,8 +46,8 @@ class Volume:
     Attributes:
         disk: The path or the ID of its disk, or "" for an unknown kind of volume.
         hosts: The host names in its node affinity.
-        claim: "NAMESPACE/NAME" of its claim, or "".
-        is_retained: Kubernetes keeps the disk when the claim is gone.
+        claim: "NAMESPACE/NAME" of its PVC, or "".
+        is_retained: Kubernetes keeps the disk when the PVC is deleted.
     """
 
     disk: str
@@ -79,7 +79,7 @@ class Definition:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StoredObject:
-    """The fields that decide whether an object may return. Those after `deleted_at` exist only in some resources.
+    """The fields that decide whether an object is restored. Fields after `deleted_at` apply only to some resources.
 
     Attributes:
         version: The version in its `apiVersion`.
@@ -89,7 +89,7 @@ class StoredObject:
         is_idle: A pod or a Job has finished, or a CronJob is suspended.
         addresses: What a Service has allocated, such as "address 10.0.0.5" and "node port 30080".
         hosts: The host names of an Ingress.
-        volume_name: The PersistentVolume of a claim, or "".
+        volume_name: The PersistentVolume of a PVC, or "".
     """
 
     uid: str

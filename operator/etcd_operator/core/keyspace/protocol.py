@@ -25,12 +25,12 @@ class KeyRestoreTask:
     """What to restore. The pod's environment names the backup.
 
     Attributes:
-        uid: That of the EtcdKeyRestore. The ID of the preview depends on it.
+        uid: The EtcdKeyRestore's UID. The ID of the preview depends on it.
         address: `host:port` of the cluster's client Service.
         certificate: Directory with the client certificate, or "" without TLS.
         lineage: The etcd cluster IDs that the cluster's data descends from.
         sha256: The expected digest of the snapshot, or "" if it is unknown.
-        is_before_deletion: The backup is the moment before the deletion of the named objects began.
+        is_before_deletion: The recovery point is the revision just before the named objects' deletion began.
         known_prefixes: The key prefixes that the cluster has recorded for API servers.
         confirmed: None for a preview.
     """

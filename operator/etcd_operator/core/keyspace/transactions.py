@@ -39,10 +39,10 @@ class TransactionLimits:
 def build_rounds(changes: Sequence[Change], resource_of: Callable[[bytes], str]) -> list[set[bytes]]:
     """Divide the keys into rounds. Kubernetes must have seen the objects of one round before the next begins.
 
-    The garbage collector remembers a deleted owner as absent, even after it has returned (absentOwnerCache in
-    pkg/controller/garbagecollector). If it sees the dependent of a dependent first, it examines the one between them,
-    and deletes it. Each further generation therefore has its own round. PersistentVolumes are last, because Kubernetes
-    reclaims one whose claim was not created after all.
+    The garbage collector caches a deleted owner as absent, even after it is restored (absentOwnerCache in
+    pkg/controller/garbagecollector). If it sees a grandchild of that owner first, it examines the child, and deletes
+    it. Each further generation therefore has its own round. PersistentVolumes are last, because Kubernetes reclaims a
+    volume whose PVC could not be created.
     """
     generations: dict[str, int] = {}
     rounds: defaultdict[int, set[bytes]] = defaultdict(set)

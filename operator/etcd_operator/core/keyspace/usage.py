@@ -1,4 +1,4 @@
-"""Measures what takes the space in a snapshot. The result has names and sizes, but no value of a key."""
+"""Measures the space usage in a snapshot. The result has names and sizes, but no value of a key."""
 
 import heapq
 from array import array
@@ -74,13 +74,13 @@ class KeyUsage(_Report):
 
 
 class Usage(_Report):
-    """What takes the space in a database. The four parts add up to `size_bytes`. Each list has its largest entry first.
+    """The space usage of a database. The four parts add up to `size_bytes`. Each list has its largest entry first.
 
     Attributes:
         history_bytes: Overwritten and deleted values, which a compaction turns into free pages.
         overhead_bytes: The unused ends of pages, the tree's branches, and etcd's other buckets.
         free_bytes: Free pages. Later writes reuse them, and only a defragmentation releases them.
-        revision: That of the last stored write.
+        revision: The revision of the last stored write.
         groups: By prefix, resource and namespace at once.
     """
 

@@ -31,7 +31,7 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError, damaged
 NEWEST_STORAGE_VERSION: Final = (3, 7)
 #: Recorded instead of the TTL if a lease ended before the recorder could ask for it.
 ENDED_LEASE: Final = -1
-#: Such a lease returns with this TTL, unless the base has it. In the source, its keys were about to be deleted.
+#: Such a lease is restored with this TTL, unless the base has it. In the source, its keys were about to be deleted.
 _ENDED_LEASE_TTL_SECONDS: Final = 5
 #: The main revision, "_", and the position of the write in its transaction.
 _REVISION: Final = struct.Struct(">QcQ")
@@ -58,7 +58,7 @@ class Write(NamedTuple):
     """A put or a deletion.
 
     Attributes:
-        encoded: The KeyValue message as etcd stores it. That of a deletion has only the key.
+        encoded: The KeyValue message as etcd stores it. For a deletion, it has only the key.
         version: The key's version after the write, which is 0 for a deletion.
         lease, lease_ttl: The ID of the key's lease and its recorded TTL in seconds, or 0.
     """
@@ -149,7 +149,7 @@ class MergePlanner:
 
     Attributes:
         revision: The revision that has been reached. At first, it is the one at which etcd would start on the base.
-        base_fingerprint: That of the base's last revision.
+        base_fingerprint: The fingerprint of the base's last revision.
         owner_roles: The roles that record the owners of key prefixes. At first, they are those of the base. The caller
             updates them. All other roles, and all users, are those of the base.
     """
@@ -361,7 +361,7 @@ def read_writes(snapshot: BinaryIO) -> Iterator[Write]:
 
 
 def _digest(key: bytes) -> bytes:
-    """Stand for a key of any length. Unlike with `hash`, nobody can find two keys that collide."""
+    """Return a fixed-size ID for a key. Unlike `hash`, it is collision-resistant."""
     return hashlib.blake2s(key, digest_size=15).digest()
 
 

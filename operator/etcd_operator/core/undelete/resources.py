@@ -15,9 +15,9 @@ class Returns(Enum):
     ALWAYS = auto()
     #: It is a pod or a Job that has finished, or a suspended CronJob.
     IF_IDLE = auto()
-    #: It is idle, or the source is the moment before the deletion.
+    #: It is idle, or the recovery point is just before the deletion.
     IF_IDLE_OR_EXACT = auto()
-    #: The source is the moment before the deletion, or its namespace has no pods.
+    #: The recovery point is just before the deletion, or its namespace has no pods.
     IF_EXACT_OR_ALONE = auto()
     IF_NAMED = auto()
     NEVER = auto()
@@ -56,7 +56,7 @@ DECISIONS: Final = {
     "configmaps": _PASSIVE,
     "events": _REPORT,
     "leases": _REPORT,
-    # Workloads create new pods. `rules` keeps them from adopting running ones.
+    # Workloads create new pods. `rules` prevents them from adopting running pods.
     "controllerrevisions": _CHECKED,
     "cronjobs": Decision(Returns.IF_IDLE_OR_EXACT, "it can repeat a run that took place after the backup."),
     "daemonsets": _PASSIVE,
