@@ -165,7 +165,7 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
     best = set[Contents]()
     for part in _split_at_losses(series):
         held = [backup for backup in part if backup.name in rolled_back or backup.name in with_lost_keys]
-        # A backup without key ages may have the newest good data, or replaced keys. Offer a candidate for each case.
+        # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
         best.update(_best_by_timeline_id(held, deficient), _best_by_timeline_id(held, deficient | unchecked))
         if part[-1].name in rolled_back:
             best.add(part[-1])
@@ -217,7 +217,7 @@ def _related_timeline_ids(series: Sequence[Contents]) -> frozenset[str]:
 
 
 def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]) -> set[str]:
-    """Return the names of the backups that the last backup may have lost most keys of.
+    """Return the names of the backups most of whose keys the last one may lack.
 
     A rising key count does not end a collapse, because the new keys are not the lost keys. A restore ends it if it
     returns to a revision before the collapse, and recovers nearly all keys.

@@ -25,7 +25,7 @@ _IDLE_NOTE = (
     "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
 )
 _SLOW_NOTE = "If this takes minutes, check the store and the pod's node, then delete the pod to search again."
-#: The errors that fail a restore, because its source is immutable. The pod retries after any other error.
+#: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
     ErrorCode.BACKUP_DAMAGED: RestoreReason.TARGET_NOT_RESTORABLE,

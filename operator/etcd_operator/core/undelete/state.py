@@ -48,7 +48,7 @@ class Candidate(NamedTuple):
         return is_custom(self.resource)
 
     def unless_named(self, effect: str) -> str | None:
-        """Return the obstacle, unless the user has accepted the effect by naming the object explicitly."""
+        """Return the obstacle for an effect that the user can accept."""
         return None if self.is_named else f"{effect} To restore it anyway, name it as {self.resource}/NAME."
 
 
