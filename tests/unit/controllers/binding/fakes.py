@@ -28,6 +28,11 @@ VERSIONS = {
     "StatefulSet": "apps/v1",
     "Secret": "v1",
     "ConfigMap": "v1",
+    "ReplicaSet": "apps/v1",
+    "ControllerRevision": "apps/v1",
+    "Node": "v1",
+    "Pod": "v1",
+    "Namespace": "v1",
 }
 URL = "https://a.ns.svc:2379"
 ACCESS = {"ca.crt": b"ca", "tls.crt": b"cert", "tls.key": b"key"}

@@ -21,7 +21,6 @@ from unit.controllers.binding import fakes
 
 START = datetime(2026, 11, 30, tzinfo=UTC)
 OLD_ETCD = "--etcd-servers=http://old:2379"
-fakes.VERSIONS.update({"Pod": "v1", "ReplicaSet": "apps/v1", "ControllerRevision": "apps/v1"})
 
 
 @dataclass(slots=True)

@@ -13,7 +13,6 @@ from etcd_operator.controllers.binding.resources import KUBE_SYSTEM, agent_name
 from etcd_operator.core.apiserver.task import Result
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.kube.names import Manifest
-from unit.controllers.binding import fakes as hosted
 from unit.controllers.binding.kubeadm_world import (
     NODES,
     CrashPoint,
@@ -25,9 +24,6 @@ from unit.controllers.binding.kubeadm_world import (
     delete_binding,
     is_bound,
 )
-
-hosted.VERSIONS.update(dict.fromkeys(("Node", "Pod", "Namespace", "ConfigMap"), "v1"))
-
 
 MEMBERS = tuple(f"https://192.0.2.{index + 1}:3000{index}" for index in range(3))
 
