@@ -36,7 +36,7 @@ class FinishedHelpers:
         self._failed_at: dict[Location, float] = {}
 
     def update(self, entry: Entry) -> None:
-        """Take note of a version of an object. The result of a pod that a deletion has interrupted does not count."""
+        """Record a version of an object. Ignores the result of a pod that was interrupted by its deletion."""
         if HELPER_TERM not in entry.terms or not entry.content:
             return
         helper = KubeObject(entry.parse())
@@ -63,7 +63,7 @@ class FinishedHelpers:
         self.store.delete(location, version or (known.version if known else 0), self._clock())
 
     def mark_used(self, locations: Iterable[Location]) -> None:
-        """Renew these objects, and drop the unused ones."""
+        """Mark these objects as recently used, and evict the unused objects."""
         now = self._clock()
         for location in locations:
             self._used_at[location] = now

@@ -17,11 +17,10 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
 from support.fakes.cache import sync_cache
 from support.fakes.context import make_context
-from unit.controllers.binding import test_controller as fakes
+from unit.controllers.binding import fakes
 
 START = datetime(2026, 11, 30, tzinfo=UTC)
 OLD_ETCD = "--etcd-servers=http://old:2379"
-fakes.VERSIONS.update({"Pod": "v1", "ReplicaSet": "apps/v1", "ControllerRevision": "apps/v1"})
 
 
 @dataclass(slots=True)
