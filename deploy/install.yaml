@@ -2845,8 +2845,8 @@ spec:
                 oldDataRetention: 168h
                 replaceAfter: 5m
               hibernation:
+                allowDisruption: false
                 enabled: false
-                force: false
               image:
                 pullPolicy: IfNotPresent
                 repository: gcr.io/etcd-development/etcd
@@ -2877,7 +2877,7 @@ spec:
                   ipFamilyPolicy: PreferDualStack
                   type: ClusterIP
               recovery:
-                skipRevisionBump: false
+                allowRevisionDecrease: false
               resources:
                 requests:
                   cpu: 100m
@@ -3161,9 +3161,9 @@ spec:
                     description: 'Source of the initial data. If omitted, the cluster starts empty.
 
 
-                      After bootstrap, it restores nothing. You can then remove it, or set only scheduleRef or store
-                      for the next rebuild. Data on retained volumes of an EtcdCluster with the same name takes
-                      precedence, and status.restore reports this.'
+                      After bootstrap, it restores nothing. Then remove it, or set only scheduleRef or store for
+                      disaster recovery. Data on retained volumes of an EtcdCluster with the same name takes precedence,
+                      and status.restore reports this.'
                     properties:
                       backupRef:
                         description: An EtcdBackup in the same namespace. The restore waits until it exists and
@@ -3587,7 +3587,7 @@ spec:
                       or of a restore.
 
 
-                      One manifest then serves the first installation and every rebuild. A mistyped prefix looks
+                      One manifest then serves the first installation and disaster recovery. A mistyped prefix looks
                       like a first installation, so status.restore and a Warning event report an empty start. It
                       has no effect after bootstrap, or while spec.bootstrap.from has a name, time or revision.'
                     type: boolean
@@ -3937,10 +3937,16 @@ spec:
                 type: object
               hibernation:
                 default:
+                  allowDisruption: false
                   enabled: false
-                  force: false
                 description: Stops all pods of a cluster that is not needed for a while, and keeps its data.
                 properties:
+                  allowDisruption:
+                    default: false
+                    description: If true, the cluster hibernates despite bound API servers, running backups and
+                      unhealthy members. It still waits for an operation in progress. This applies to every hibernation
+                      until you remove it.
+                    type: boolean
                   enabled:
                     default: false
                     description: 'If true, all pods stop. Set it back to false to resume the cluster with the same
@@ -3950,18 +3956,7 @@ spec:
                       A hibernation is refused while bound API servers use the cluster. It waits for running backups,
                       for unhealthy members, and for an operation in progress, such as a restore or a rolling restart.'
                     type: boolean
-                  force:
-                    default: false
-                    description: If true, the cluster hibernates despite bound API servers, running backups and
-                      unhealthy members. It still waits for an operation in progress. Set it back to false together
-                      with enabled.
-                    type: boolean
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .force
-                  message: 'must be false while spec.hibernation.enabled is false: it would also force the next
-                    hibernation'
-                  rule: self.enabled || !self.force
               image:
                 default:
                   pullPolicy: IfNotPresent
@@ -5437,7 +5432,7 @@ spec:
                   rule: self.enabled || self.service.type == 'ClusterIP'
               recovery:
                 default:
-                  skipRevisionBump: false
+                  allowRevisionDecrease: false
                 description: Recovery from a permanent loss of quorum.
                 properties:
                   acceptDataLoss:
@@ -5445,6 +5440,15 @@ spec:
                       member has newer writes, or cannot be checked for them.
                     maxLength: 64
                     type: string
+                  allowRevisionDecrease:
+                    default: false
+                    description: 'If true, a quorum recovery skips the revision bump, which needs free space for
+                      two copies of the database.
+
+
+                      The revision can then decrease, so restart all kube-apiservers and other clients that cache
+                      or watch keys. This applies to every quorum recovery until you remove it.'
+                    type: boolean
                   confirm:
                     description: 'Set to status.quorumLost.id to start the recovery. Remove it to cancel, until
                       all members have stopped.
@@ -5468,15 +5472,6 @@ spec:
                     x-kubernetes-validations:
                     - message: must be the name of a member, such as tenant-a-2
                       rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?-[0-6]$')
-                  skipRevisionBump:
-                    default: false
-                    description: 'Finish forceFrom without the revision bump, which needs free space for two copies
-                      of the database.
-
-
-                      Revisions can then go backwards. Restart all kube-apiservers and other clients that cache
-                      or watch keys.'
-                    type: boolean
                 type: object
               resources:
                 default:
@@ -5526,7 +5521,7 @@ spec:
                       Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete
                       deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept
                       until spec.healing.oldDataRetention expires. When a volume is replaced, Retain keeps the PersistentVolume
-                      without its claim. The value at the end of a deletion applies. A deletion with --cascade=orphan
+                      without its PVC. The value at the end of a deletion applies. A deletion with --cascade=orphan
                       keeps the volumes, and so does one while an API server that was bound may still run.'
                     enum:
                     - Retain
@@ -6322,8 +6317,9 @@ spec:
                           - client
                           type: string
                         state:
-                          description: 'Requested: the reservation is being checked. Accepted: the cluster may use
-                            the CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                          description: 'Requested: the operator is checking whether the CA is in use. Accepted:
+                            the cluster may use the CA. Refused: the CA was in use by a cluster in another namespace;
+                            see spec.tls.sharedWithNamespaces.'
                           enum:
                           - Requested
                           - Accepted
@@ -6420,7 +6416,7 @@ spec:
                       description: Whether the member is the leader.
                       type: boolean
                     message:
-                      description: Explanation of the reason.
+                      description: What is wrong with the member, and what the operator or you can do about it.
                       maxLength: 4096
                       type: string
                     name:
@@ -7149,10 +7145,10 @@ spec:
                 maxLength: 512
                 type: string
               volumeReplacement:
-                description: The requested replacement of a volume. Omitted once that volume's claim is gone.
+                description: The requested replacement of a volume. Omitted once that volume's PVC is gone.
                 properties:
                   expiresAt:
-                    description: Time after which the operator no longer deletes the claim.
+                    description: Time after which the operator no longer deletes the PVC.
                     format: date-time
                     maxLength: 64
                     type: string

@@ -685,7 +685,8 @@ def hibernate(
     ctx: Context,
     name: Name,
     force: Annotated[
-        bool, Option("--force", help="Hibernate despite ApiServerBindings, running backups and unhealthy members.")
+        bool,
+        Option("--allow-disruption", help="Hibernate despite API servers, running backups and unhealthy members."),
     ] = False,
     yes: Yes = False,
     wait: Wait = True,

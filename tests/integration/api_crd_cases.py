@@ -70,14 +70,9 @@ BAD_FIELDS: dict[str, tuple[dict[str, Any], str, str]] = {
         "must be 3, 5 or 7 while spec.storage.medium is Memory",
     ),
     "hibernation in memory": (
-        {"hibernation": {"enabled": True, "force": True}, "storage": {"medium": "Memory"}},
+        {"hibernation": {"enabled": True, "allowDisruption": True}, "storage": {"medium": "Memory"}},
         "spec.hibernation.enabled",
         "must be false while spec.storage.medium is Memory",
-    ),
-    "force without a hibernation": (
-        {"hibernation": {"force": True}},
-        "spec.hibernation.force",
-        "must be false while spec.hibernation.enabled is false",
     ),
     "another medium": ({"storage": {"medium": "Tape"}}, "spec.storage.medium", "Unsupported value"),
     "a negative quota": ({"options": {"quotaBackendBytes": "-1"}}, "spec.options.quotaBackendBytes", "at least 1Mi"),

@@ -193,7 +193,7 @@ def test_downgrade_is_requested_and_canceled(plugin: Plugin, kubectl: Kubectl) -
 
 @pytest.mark.slow
 def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl) -> None:
-    command = ("rotate-ca", "a", "--ca", "client", "--force", "--yes", "--no-wait")
+    command = ("rotate-ca", "a", "--ca", "client", "--allow-disruption", "--yes", "--no-wait")
     assert_one_line_error(plugin.try_run(*command), "has no client CA rotation")
     rotation = {"id": "0123456789abcdef", "outdatedBindings": ["tenant/api"]}
     set_status(kubectl, "etcdcluster/a", {"clientCARotation": rotation})
@@ -260,10 +260,10 @@ def test_hibernated_cluster_accepts_no_requests_until_it_is_resumed(plugin: Plug
     def hibernation() -> object:
         return json.loads(kubectl.ok("get", "etcdcluster/a", "-o", "jsonpath={.spec.hibernation}"))
 
-    plugin.run("hibernate", "a", "--force", "--yes", "--no-wait")
-    assert hibernation() == {"enabled": True, "force": True}
+    plugin.run("hibernate", "a", "--allow-disruption", "--yes", "--no-wait")
+    assert hibernation() == {"enabled": True, "allowDisruption": True}
     set_status(kubectl, "etcdcluster/a", {"phase": "Hibernated", "conditions": [condition("Available", "Hibernated")]})
     for line in ("restart a", "backup a --claim x", "ctl a -- get x"):
         assert_one_line_error(plugin.try_run(*line.split()), "a is hibernated")
     plugin.run("resume", "a", "--no-wait")
-    assert hibernation() == {"enabled": False, "force": False}
+    assert hibernation() == {"enabled": False, "allowDisruption": False}

@@ -81,7 +81,7 @@ def hibernate_cluster(kubectl: Kubectl, name: str, options: ChangeOptions, *, fo
     if not is_hibernated(cluster):
         changes.check_active(kubectl, cluster)
         changes.confirm(kubectl, cluster, consequences.of_hibernation(force=force), options)
-    request = {"spec": {"hibernation": {"enabled": True, "force": force}}}
+    request = {"spec": {"hibernation": {"enabled": True, "allowDisruption": force}}}
     result = changes.patch(kubectl, cluster, request, dry_run=options.dry_run)
     check = progress.hibernation_progress
     changes.finish(kubectl, EtcdCluster, result, options, verb="hibernation requested", check=check)
@@ -93,7 +93,7 @@ def resume_cluster(kubectl: Kubectl, name: str, options: ChangeOptions) -> None:
     if cluster.spec.paused:
         spec["paused"] = False
     if cluster.spec.hibernation.enabled:
-        spec["hibernation"] = {"enabled": False, "force": False}
+        spec["hibernation"] = {"enabled": False, "allowDisruption": False}
     result = changes.patch(kubectl, cluster, {"spec": spec}, dry_run=options.dry_run)
     verb = "resumed" if spec else "unchanged (not paused or hibernated)"
     if changes.finish(kubectl, EtcdCluster, result, options, verb=verb, check=progress.resume_progress) and spec:

@@ -205,7 +205,7 @@ def of_hibernation(*, force: bool) -> list[str]:
     ]
     if force:
         lines.append(
-            "API servers that use this cluster stop working, and running backups fail, because you passed --force."
+            "API servers that use this cluster stop working, and running backups fail, because of --allow-disruption."
         )
     return lines
 

@@ -88,9 +88,9 @@ def resume_progress(cluster: EtcdCluster) -> Progress:
 def restart_progress(
     before: EtcdCluster, old_pods: Sequence[Pod], cluster: EtcdCluster, pods: Sequence[Pod]
 ) -> Progress:
-    # Users also request a restart to retry a rollout that the operator reverted. A RolloutReverted condition that
+    # Users also request a restart to retry a rollout that the operator reverted. A RestartReverted condition that
     # existed before this request is therefore not a failure of this request.
-    reverted = _progressing_message(cluster, Reason.ROLLOUT_REVERTED)
+    reverted = _progressing_message(cluster, Reason.RESTART_REVERTED)
     previous = find_condition(before.status.conditions, "Progressing")
     if reverted and previous not in cluster.status.conditions:
         raise OperationError(reverted)
@@ -102,7 +102,7 @@ def restart_progress(
 def version_progress(version: str, cluster: EtcdCluster) -> Progress:
     if cluster.spec.version != version:
         raise OperationError("Another client has changed spec.version. Check whether a GitOps tool manages the field.")
-    for reason in (Reason.DOWNGRADE_REJECTED, Reason.INVALID_SPEC, Reason.ROLLOUT_REVERTED, Reason.VERSION_MISMATCH):
+    for reason in (Reason.DOWNGRADE_REJECTED, Reason.INVALID_SPEC, Reason.RESTART_REVERTED, Reason.VERSION_MISMATCH):
         if message := _progressing_message(cluster, reason):
             raise OperationError(f"The operator cannot change the version: {message}")
     return until_ready(cluster)

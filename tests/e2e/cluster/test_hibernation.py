@@ -40,7 +40,7 @@ def test_cluster_hibernates_only_if_forced_and_resumes_with_its_data(etcd: Etcd)
     assert f"ApiServerBinding {etcd.namespace}/a" in refused.stderr
     assert etcd.condition("Available")["status"] == "True"
 
-    plugin.run("hibernate", "a", "--force", "--yes", "--timeout", "2m")
+    plugin.run("hibernate", "a", "--allow-disruption", "--yes", "--timeout", "2m")
     pods = etcd.cluster.list("pods", etcd.namespace)
     assert not [pod["metadata"]["name"] for pod in pods if pod["status"]["phase"] not in ("Succeeded", "Failed")]
     assert identity(etcd) == before

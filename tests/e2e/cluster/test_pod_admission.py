@@ -33,7 +33,7 @@ def test_rollout_respects_the_memory_quota(etcd: Etcd) -> None:
 
     etcd.patch({"metadata": {"annotations": {ALLOW_UNCHECKED_REPLACEMENT: "true"}}})
     request_memory(etcd, "200Mi")
-    etcd.wait_condition("RolloutReverted", "exceeded quota", timeout=90)
+    etcd.wait_condition("RestartReverted", "exceeded quota", timeout=90)
     reverted = etcd.wait_replaced("a-0", resized)
     assert reverted["spec"]["containers"][0]["resources"]["requests"]["memory"] == "100Mi"
     etcd.wait_available()

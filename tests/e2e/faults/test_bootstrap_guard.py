@@ -108,7 +108,8 @@ def test_inaccessible_data_is_not_reported_as_lost(etcd: Etcd, local: LocalClust
     script = f"chown 0:0 {target}; chmod go= {target}; ctr -n k8s.io tasks kill -s SIGKILL {container}"
     result = local.exec(node, ["sh", "-ec", script])
     assert result.returncode == 0, result
-    etcd.wait_condition("permission denied", "First repair the volume of a-0", timeout=60)
+    etcd.wait_condition("an inaccessible volume", "First repair the volume of a-0", timeout=60)
+    etcd.wait_condition("permission denied")
     assert "delete" not in etcd.condition("Available")["message"].lower()
     result = local.exec(node, ["sh", "-ec", f"chown 65532:65532 {target}"])
     assert result.returncode == 0, result

@@ -160,6 +160,6 @@ def test_quorum_returns_when_full_volumes_are_expanded(etcd: Etcd, loop_volumes:
     for follower in set(MEMBERS) - {etcd.status()["leader"]}:
         loop_volumes.fill(follower)
     keys += write(etcd, 100)
-    etcd.wait_condition("QuorumLost", "is full", "The quorum returns with all data", timeout=60)
+    etcd.wait_condition("QuorumLost", "a full volume", "The quorum returns with all data", timeout=60)
     expand_and_verify(etcd, loop_volumes, keys)
     assert identity(etcd) == before

@@ -206,7 +206,7 @@ def test_majority_partition_reports_quorum_loss_and_recovers(
         for node in others:
             wait_not_ready(cluster, node)
         current = shared.wait_condition("QuorumLost", *victims, timeout=STATUS_TIMEOUT_SECONDS)
-        assert "require 2 of 3 voters" in current
+        assert "have an unavailable node" in current
         assert shared.status()["quorum"] == "0/3"
         for node in others:
             reachable.heal(node)

@@ -103,7 +103,7 @@ def test_quorum_recovery_compares_logs_of_two_survivors(etcd: Etcd) -> None:
     before = create(etcd, members=5)
     cluster_id = etcd.status()["clusterID"]
     destroy_volumes(etcd, "a-0", "a-1", "a-2")
-    etcd.wait_condition("QuorumLost", "require 3 of 5 voters", "did not reach a-3 or a-4.", timeout=30)
+    etcd.wait_condition("QuorumLost", "Quorum lost", "a-0", "a-1", "a-2", "did not reach a-3 or a-4.", timeout=30)
     etcd.patch({"spec": {"recovery": etcd.recovery_request("a-3")}})
     etcd.wait_event("RecoveringQuorum", "the log position of a-", timeout=RECOVERY_TIMEOUT_SECONDS)
     source = etcd.status()["recovery"]["forceFrom"]
@@ -132,8 +132,8 @@ def test_command_in_the_status_recovers_from_a_power_cut(etcd: Etcd, local: Loca
         run(member, "mv ../../old-db db; signal SIGKILL")
     run("a-1", "signal SIGKILL")
 
-    message = etcd.wait_condition("QuorumLost", "It is unknown whether a-1 has all acknowledged writes", timeout=120)
-    (command,) = re.findall(r"'kubectl etcd (recover [^']+)'", message)
+    message = etcd.wait_condition("QuorumLost", "Writes that did not reach a-1 will be lost", timeout=120)
+    (command,) = re.findall(r"'kubectl etcd (recover-quorum [^']+)'", message)
     assert command == f"recover-quorum a --member a-1 --accept-data-loss -n {etcd.namespace}"
     Plugin(etcd.cluster.kubeconfig, etcd.namespace).run(*command.split(), "--yes")
     etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)

@@ -119,7 +119,7 @@ def test_defrag_waits_for_its_own_request() -> None:
 
 
 def test_restart_fails_only_for_its_own_reverted_rollout() -> None:
-    reverted = cluster(phase="Blocked", conditions=[condition("Progressing", "RolloutReverted", "Denied.")])
+    reverted = cluster(phase="Blocked", conditions=[condition("Progressing", "RestartReverted", "Denied.")])
     assert not progress.restart_progress(reverted, pods(), reverted, pods()).done
     with pytest.raises(progress.OperationError, match="Denied"):
         progress.restart_progress(cluster(), pods(), reverted, pods())

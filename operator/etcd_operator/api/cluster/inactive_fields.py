@@ -52,5 +52,5 @@ def _disabled_features(spec: EtcdClusterSpec) -> Iterator[tuple[str, tuple[str, 
         fields = ("defragmentation.minUnusedPercent", "defragmentation.minUnusedSize", "defragmentation.window")
         yield _NO_DEFRAGMENTATION, fields
     if spec.recovery.force_from is None:
-        fields = ("recovery.confirm", "recovery.acceptDataLoss", "recovery.skipRevisionBump")
+        fields = ("recovery.confirm", "recovery.acceptDataLoss", "recovery.allowRevisionDecrease")
         yield "spec.recovery.forceFrom is not set", fields

@@ -60,7 +60,7 @@ class Reason(StrEnum):
     RECOVERY_REJECTED = "RecoveryRejected"
     UNEXPECTED_DATA = "UnexpectedData"
     BACKUP_UNAVAILABLE = "BackupUnavailable"
-    ROLLOUT_REVERTED = "RolloutReverted"
+    RESTART_REVERTED = "RestartReverted"
     VOLUME_CHANGE_BLOCKED = "VolumeChangeBlocked"
     CLIENT_SECRET_SYNC_FAILED = "ClientSecretSyncFailed"
     ACCESS_CONTROL_BLOCKED = "AccessControlBlocked"

@@ -100,10 +100,11 @@ class RecoverySpec(ApiModel):
     """Set to status.quorumLost.id to recover from the forceFrom member even if another member has newer writes, or
     cannot be checked for them.
     """
-    skip_revision_bump: bool = False
-    """Finish forceFrom without the revision bump, which needs free space for two copies of the database.
+    allow_revision_decrease: bool = False
+    """If true, a quorum recovery skips the revision bump, which needs free space for two copies of the database.
 
-    Revisions can then go backwards. Restart all kube-apiservers and other clients that cache or watch keys.
+    The revision can then decrease, so restart all kube-apiservers and other clients that cache or watch keys. This
+    applies to every quorum recovery until you remove it.
     """
 
     def confirms(self, loss_id: str) -> bool:

@@ -3,8 +3,8 @@
 The EtcdRestore controller requests an in-place restore with an annotation. The request is not in the spec, because
 reapplying a manifest must not restore old data again.
 
-Staging writes the backup to each member's volume, next to the current data. The cutover then stops all members and
-switches them to the staged data.
+Staging writes the backup to each member's volume, next to the current data. The members then restart with the
+staged data.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.source import Source
 from etcd_operator.api.store import BackupLocation
 
-#: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Removing it before cutover cancels the request.
+#: EtcdCluster annotation that contains a `RestoreRequest` as JSON. Until the members switch, removal cancels it.
 RESTORE_ANNOTATION = "externaletcd.io/restore"
 #: The request ID that represents `spec.bootstrap.from`.
 BOOTSTRAP_REQUEST_ID = "bootstrap"
@@ -142,13 +142,13 @@ class BootstrapSpec(ApiModel):
     from_: Annotated[Source | None, Field(alias="from")] = None
     """Source of the initial data. If omitted, the cluster starts empty.
 
-    After bootstrap, it restores nothing. You can then remove it, or set only scheduleRef or store for the next rebuild.
+    After bootstrap, it restores nothing. Then remove it, or set only scheduleRef or store for disaster recovery.
     Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
     """
     start_empty_if_no_backup: bool = False
     """Whether to start empty if the object store is readable and has no trace of a backup or of a restore.
 
-    One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first
+    One manifest then serves the first installation and disaster recovery. A mistyped prefix looks like a first
     installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap, or
     while spec.bootstrap.from has a name, time or revision.
     """

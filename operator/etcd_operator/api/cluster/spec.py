@@ -171,7 +171,7 @@ class StorageSpec(ApiModel):
 
     Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After
     a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires.
-    When a volume is replaced, Retain keeps the PersistentVolume without its claim.
+    When a volume is replaced, Retain keeps the PersistentVolume without its PVC.
     The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes, and so does one
     while an API server that was bound may still run.
     """
@@ -188,23 +188,15 @@ class HibernationSpec(ApiModel):
     While the cluster is hibernated, certificates are renewed, and changes to the members wait until it resumes.
     """
 
-    rules: ClassVar[tuple[Rule, ...]] = (
-        Rule(
-            "self.enabled || !self.force",
-            "must be false while spec.hibernation.enabled is false: it would also force the next hibernation",
-            field_path=".force",
-        ),
-    )
-
     enabled: bool = False
     """If true, all pods stop. Set it back to false to resume the cluster with the same cluster ID and data.
 
     A hibernation is refused while bound API servers use the cluster. It waits for running backups, for unhealthy
     members, and for an operation in progress, such as a restore or a rolling restart.
     """
-    force: bool = False
+    allow_disruption: bool = False
     """If true, the cluster hibernates despite bound API servers, running backups and unhealthy members. It still waits
-    for an operation in progress. Set it back to false together with enabled.
+    for an operation in progress. This applies to every hibernation until you remove it.
     """
 
 
@@ -314,7 +306,7 @@ class EtcdClusterSpec(ApiModel):
     @property
     def stops_when_unused(self) -> bool:
         """Whether the members must stop as soon as no API server or backup uses them."""
-        return self.hibernation.enabled and not self.hibernation.force
+        return self.hibernation.enabled and not self.hibernation.allow_disruption
 
     @property
     def signs_tokens(self) -> bool:

@@ -71,7 +71,7 @@ class MemberStatus(ApiModel):
     reason: ShortText | None = None
     """Why the member is not healthy, is slow or serves no requests, as a CamelCase code."""
     message: LongText | None = None
-    """Explanation of the reason."""
+    """What is wrong with the member, and what the operator or you can do about it."""
     external: ShortText | None = None
     """Client address of the member outside the Kubernetes cluster. See spec.network.memberExposure."""
     unhealthy_since: Time | None = None
@@ -173,7 +173,7 @@ class VolumeReplacement(ApiModel):
     request: ShortText
     """Value of the annotation externaletcd.io/replace-volume."""
     expires_at: Time
-    """Time after which the operator no longer deletes the claim."""
+    """Time after which the operator no longer deletes the PVC."""
 
 
 class HelpersStatus(ApiModel):
@@ -259,7 +259,7 @@ class EtcdClusterStatus(ResourceStatus):
     defragmentation: DefragmentationStatus | None = None
     """State of defragmentation. Omitted until one is needed or requested."""
     volume_replacement: VolumeReplacement | None = None
-    """The requested replacement of a volume. Omitted once that volume's claim is gone."""
+    """The requested replacement of a volume. Omitted once that volume's PVC is gone."""
     resumed_at: Time | None = None
     """Time when the most recent hibernation ended. Omitted while the cluster is hibernated."""
     quorum_lost: QuorumLost | None = None

@@ -70,8 +70,8 @@ class CAReservation(ApiModel):
     public_key: ShortText | None = None
     """SHA-256 digest of the root CA's public key. Omitted until the issuer has answered."""
     state: ReservationState
-    """Requested: the reservation is being checked. Accepted: the cluster may use the CA. Refused: a cluster in another
-    namespace was using it; see spec.tls.sharedWithNamespaces.
+    """Requested: the operator is checking whether the CA is in use. Accepted: the cluster may use the CA. Refused: the
+    CA was in use by a cluster in another namespace; see spec.tls.sharedWithNamespaces.
     """
 
 

@@ -25,14 +25,14 @@ def world() -> Iterator[World]:
 
 
 def hibernate(world: World, *, force: bool = False) -> list[str]:
-    change(world, hibernation={"enabled": True, "force": force})
+    change(world, hibernation={"enabled": True, "allowDisruption": force})
     phases = run_to(world, "Hibernated")
     assert not world.store.all("Pod")
     return phases
 
 
 def resume(world: World) -> list[str]:
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     phases = run_to(world, "Ready")
     world.settle()
     assert world.write()
@@ -87,7 +87,7 @@ def test_hibernation_survives_a_crash_after_every_write(world: World) -> None:
     change(world, hibernation={"enabled": True})
     phases = run_to(world, "Hibernated", "crash after")
     assert not world.store.all("Pod")
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     phases += run_to(world, "Ready", "crash after")
     world.settle()
     assert identity(world) == before
@@ -137,7 +137,7 @@ def test_forced_hibernation_ignores_api_servers_and_backups(world: World) -> Non
     bind_api_server(world)
     world.set_backup_status("b", phase="Running")
     hibernate(world, force=True)
-    change(world, hibernation={"enabled": True, "force": False})
+    change(world, hibernation={"enabled": True, "allowDisruption": False})
     run(world, 5)
     assert status(world)["phase"] == "Hibernated"
 
@@ -158,7 +158,7 @@ def test_operation_in_progress_finishes_first(name: str) -> None:
     world = steady_cluster(tls=name == "CA rotation")
     OPERATIONS[name](world)
     run(world, 1)
-    change(world, hibernation={"enabled": True, "force": True})
+    change(world, hibernation={"enabled": True, "allowDisruption": True})
     run(world, 1)
     wait = "when no member is being defragmented" if name == "defragmentation" else f"after the {name}"
     assert f"hibernates {wait}" in status(world)["message"]
@@ -179,7 +179,7 @@ def test_halted_upgrade_blocks_even_a_forced_hibernation() -> None:
 
     change(world, version="3.7.3")
     run(world, 200, until=lambda: "3.7.3" in versions())
-    change(world, options={"extra": {"no-such-option": "1"}}, hibernation={"enabled": True, "force": True})
+    change(world, options={"extra": {"no-such-option": "1"}}, hibernation={"enabled": True, "allowDisruption": True})
     run(world, 15)
     assert versions() == {"3.6.16", "3.7.3"}
     assert "Finish or revert the change" in status(world)["message"]
@@ -203,7 +203,7 @@ def test_forced_hibernation_cancels_a_defragmentation_that_waits(world: World) -
 def test_pause_during_a_resume_does_not_hide_a_quorum_loss(world: World, reconciles: int) -> None:
     hibernate(world)
     world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     run(world, reconciles)
     change(world, paused=True)
     run(world, 5)
@@ -221,7 +221,7 @@ def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
     change(world, hibernation={"enabled": True})
     run(world, 10)
     assert status(world)["phase"] == "QuorumLost"
-    assert "set spec.hibernation.force to true" in status(world)["message"]
+    assert "set spec.hibernation.allowDisruption to true" in status(world)["message"]
 
     request = world.recovery_request("a-2", accept_data_loss=True)
     hibernate(world, force=True)
@@ -235,7 +235,7 @@ def test_cluster_without_quorum_hibernates_only_if_forced(world: World) -> None:
 def test_pod_with_the_only_copy_of_the_data_is_never_stopped(in_memory: bool) -> None:
     world = steady_cluster(storage=MEMORY) if in_memory else steady_cluster(members=1)
     world.lose_claim("a-0", with_pod=False)
-    change(world, hibernation={"enabled": True, "force": True})
+    change(world, hibernation={"enabled": True, "allowDisruption": True})
     run(world, 10)
     assert "cannot hibernate" in status(world)["message"]
     assert world.write()
@@ -267,7 +267,7 @@ def test_spec_changes_wait_until_the_cluster_has_resumed() -> None:
     assert status(world)["pendingChanges"] == [
         "spec.members, spec.storage, spec.version: The change is applied after the cluster resumes."
     ]
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     run(world, 20, until=lambda: len(world.etcd.processes) == 3)
     assert {process.version for process in world.etcd.processes.values()} == {"3.6.16"}
     world.settle()
@@ -315,7 +315,7 @@ def test_member_whose_node_is_missing_is_replaced_only_after_the_grace_period(wo
     hibernate(world)
     voters = set(world.membership.voters)
     world.lose_node("a-2")
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     for _ in range(20):
         run(world, 1)
         world.tick(10)
@@ -329,7 +329,7 @@ def test_member_whose_node_is_missing_is_replaced_only_after_the_grace_period(wo
 def test_quorum_loss_is_reported_after_a_grace_period_that_starts_with_the_pods(world: World) -> None:
     hibernate(world)
     world.kubernetes.nodes.unschedulable |= {"a-0", "a-1"}
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     world.reconcile({1: "crash after"})
     world.tick(3600)
     run(world, 10)
@@ -358,7 +358,7 @@ def test_quorum_recovery_is_possible_after_most_volumes_were_lost(world: World) 
     world.lose_claim("a-1")
     run(world, 3)
     assert "without a quorum" in status(world)["message"]
-    change(world, hibernation={"enabled": False, "force": False})
+    change(world, hibernation={"enabled": False, "allowDisruption": False})
     run(world, 20)
     assert status(world)["phase"] == "QuorumLost"
     change(world, recovery=world.recovery_request("a-2", accept_data_loss=True))
@@ -407,7 +407,7 @@ def test_drift_does_not_wake_the_cluster(world: World) -> None:
 
 def test_pod_on_a_failed_node_is_reported(world: World) -> None:
     world.kubernetes.fail_node((world.store.get("Pod", "a-2") or {})["spec"]["nodeName"])
-    change(world, hibernation={"enabled": True, "force": True})
+    change(world, hibernation={"enabled": True, "allowDisruption": True})
     run(world, 5)
     world.tick(120)
     run(world, 1)

@@ -104,10 +104,10 @@ def test_member_returns_to_the_last_working_template(disruption: str) -> None:
     with closing(steady_cluster(**fields)) as world:
         reject_new_revisions(world)
         start(world)
-        run_until(world, lambda: world.has_condition_reason("RolloutReverted"))
+        run_until(world, lambda: world.has_condition_reason("RestartReverted"))
         run(world, 12)
         assert len(world.etcd.processes) == len(world.membership.voters) == world.size
-        assert condition(world, "Degraded")["reason"] == "RolloutReverted"
+        assert condition(world, "Degraded")["reason"] == "RestartReverted"
 
         world.operator.restart()
         world.tick(3600)
@@ -134,10 +134,10 @@ def test_restoring_the_spec_clears_a_reverted_rollout() -> None:
     with closing(steady_cluster(members=1)) as world:
         reject_new_revisions(world)
         world.apply(spec(1, resources=RESOURCES))
-        run_until(world, lambda: world.has_condition_reason("RolloutReverted"))
+        run_until(world, lambda: world.has_condition_reason("RestartReverted"))
         world.apply(spec(1))
         world.settle()
-        assert not world.has_condition_reason("RolloutReverted")
+        assert not world.has_condition_reason("RestartReverted")
 
 
 def require_memory_limit(world: World) -> None:

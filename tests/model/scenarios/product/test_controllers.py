@@ -132,7 +132,7 @@ def test_no_old_controller_sees_the_new_data(world: Simulation, operation: Calla
 def test_recovery_without_a_revision_bump_restarts_the_controllers(world: Simulation) -> None:
     start(world)
     before = controller_pods(world)
-    recover(world, skipRevisionBump=True)
+    recover(world, allowRevisionDecrease=True)
     assert before.isdisjoint(controller_pods(world))
 
 

@@ -457,8 +457,8 @@ def test_backup_is_restored_after_the_source_of_a_recovery_loses_its_data(world:
     world.user.recover("a", "a-1")
     world.run_until(lambda: world.status(CLUSTER, "a").get("recovery", {}).get("phase") == "BumpingRevision")
     world.faults.wipe("a-1")
-    world.run_until(lambda: "skipRevisionBump" in world.status(CLUSTER, "a")["message"])
-    world.user.edit(CLUSTER, "a", recovery={"skipRevisionBump": True})
+    world.run_until(lambda: "allowRevisionDecrease" in world.status(CLUSTER, "a")["message"])
+    world.user.edit(CLUSTER, "a", recovery={"allowRevisionDecrease": True})
     world.settle()
     assert world.leader("a") is None, "the member does not start empty"
 

@@ -350,7 +350,7 @@ def test_revision_bump_that_fails_late_is_reported_throughout_its_retries() -> N
         if "Permission denied" in progressing_message(world):
             break
     for _ in range(15):
-        assert all(text in progressing_message(world) for text in ("Permission denied", "skipRevisionBump"))
+        assert all(text in progressing_message(world) for text in ("Permission denied", "allowRevisionDecrease"))
         world.tick(10)
         for _ in range(5):
             world.reconcile()
@@ -366,8 +366,8 @@ def test_failing_revision_bump_is_reported_and_can_be_skipped() -> None:
     writes = rewind_commit_index(world)
     world.kubernetes.backups.unreadable_data.append(world.etcd.processes["a-2"].data)
     request_recovery(world)
-    run_until(world, lambda: "skipRevisionBump" in progressing_message(world))
-    world.apply(spec(**world.recovery_request("a-2", accept_data_loss=True), skipRevisionBump=True))
+    run_until(world, lambda: "allowRevisionDecrease" in progressing_message(world))
+    world.apply(spec(**world.recovery_request("a-2", accept_data_loss=True), allowRevisionDecrease=True))
     world.settle()
     assert world.cluster_id == cluster_id
     assert_all_members_have(world, writes)

@@ -233,7 +233,7 @@ class History:
         self._note("the faults end")
         world = self._world
         world.faults.end_all()
-        scene.edit(paused=False, hibernation={"enabled": False, "force": False})
+        scene.edit(paused=False, hibernation={"enabled": False, "allowDisruption": False})
         if not world.run_until_idle() and not self._follow_changing_refusal(scene):
             self._skip_failing_revision_bump(scene)
         self._recover_as_advised(scene)
@@ -287,9 +287,9 @@ class History:
         """Follow the status's advice. The operator retries a bump without end if its source has lost the data."""
         world = self._world
         assert scene.status.get("recovery", {}).get("phase") == "BumpingRevision", "the operator keeps writing"
-        world.run_until(lambda: all(text in scene.status["message"] for text in ("no data", "skipRevisionBump")))
+        world.run_until(lambda: all(text in scene.status["message"] for text in ("no data", "allowRevisionDecrease")))
         self._note("skip the revision bump")
-        scene.edit(recovery={"skipRevisionBump": True})
+        scene.edit(recovery={"allowRevisionDecrease": True})
         world.settle()
 
     def _recover_as_advised(self, scene: Scene) -> None:
@@ -324,7 +324,7 @@ class History:
             self._world.user.rebuild(scene.cluster, choose_backup(scene))
             return
         spec = {**self._world.user.specs["EtcdCluster", scene.cluster], "bootstrap": {}, "paused": False}
-        spec["hibernation"] = {"enabled": False, "force": False}
+        spec["hibernation"] = {"enabled": False, "allowDisruption": False}
         if self._world.bucket.backups and scene.chance(0.7):
             source = choose_backup(scene)
             spec["bootstrap"] = {"from": source if "name" in source else self._newest_backup()}

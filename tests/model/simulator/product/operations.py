@@ -445,8 +445,10 @@ OPERATIONS: dict[str, Operation] = {
         is_active=lambda scene: scene.status.get("defragmentation", {}).get("run", {}).get("phase") == "Running",
     ),
     "hibernation": Operation(
-        start=lambda scene: scene.edit(hibernation={"enabled": True, "force": scene.random.choice([False, True])}),
-        revert=lambda scene: scene.edit(hibernation={"enabled": False, "force": False}),
+        start=lambda scene: scene.edit(
+            hibernation={"enabled": True, "allowDisruption": scene.random.choice([False, True])}
+        ),
+        revert=lambda scene: scene.edit(hibernation={"enabled": False, "allowDisruption": False}),
         is_active=lambda scene: scene.status.get("phase") in ("Hibernating", "Hibernated", "Resuming"),
     ),
     "access control": Operation(

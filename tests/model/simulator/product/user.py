@@ -368,7 +368,7 @@ class User:
         spec = {
             **self.specs["EtcdCluster", cluster],
             "paused": False,
-            "hibernation": {"enabled": False, "force": False},
+            "hibernation": {"enabled": False, "allowDisruption": False},
         }
         spec["bootstrap"] = self._source_fields(cluster, source) if source else {}
         if self.create("EtcdCluster", cluster, spec) and source:

@@ -97,13 +97,13 @@ def test_samples_cause_no_warning(sample: str) -> None:
 def test_warning_keeps_cluster_ready_and_each_new_one_has_an_event() -> None:
     observed = observation(storage={"size": "1Gi"}, recovery={"acceptDataLoss": "id"})
     before = status_for(make_state(observed))
-    after = status_for(make_state(with_spec(observed, recovery={"skipRevisionBump": True})))
+    after = status_for(make_state(with_spec(observed, recovery={"allowRevisionDecrease": True})))
     assert before.phase == "Ready"
     assert "SpecWarning" in (before.message or "")
     assert events_for_status_change(before, before) == []
     (event,) = events_for_status_change(before, after)
     assert (event.type, event.reason) == ("Warning", "SettingIgnored")
-    assert "skipRevisionBump" in event.message
+    assert "allowRevisionDecrease" in event.message
     assert "The volumes can fill up" in event.message
 
 

@@ -220,7 +220,7 @@ spec:
                       description: |-
                         What happens to member volumes when the EtcdCluster is deleted or scaled down, or when a volume is replaced.
 
-                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires. When a volume is replaced, Retain keeps the PersistentVolume without its claim. The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes, and so does one while an API server that was bound may still run.
+                        Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires. When a volume is replaced, Retain keeps the PersistentVolume without its PVC. The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes, and so does one while an API server that was bound may still run.
                       type: string
                       enum:
                         - Retain
@@ -2499,15 +2499,15 @@ spec:
                         member has newer writes, or cannot be checked for them.
                       type: string
                       maxLength: 64
-                    skipRevisionBump:
+                    allowRevisionDecrease:
                       description: |-
-                        Finish forceFrom without the revision bump, which needs free space for two copies of the database.
+                        If true, a quorum recovery skips the revision bump, which needs free space for two copies of the database.
 
-                        Revisions can then go backwards. Restart all kube-apiservers and other clients that cache or watch keys.
+                        The revision can then decrease, so restart all kube-apiservers and other clients that cache or watch keys. This applies to every quorum recovery until you remove it.
                       type: boolean
                       default: false
                   default:
-                    skipRevisionBump: false
+                    allowRevisionDecrease: false
                 bootstrap:
                   description: Initial data for a new cluster. If omitted, the cluster starts empty.
                   type: object
@@ -2529,7 +2529,7 @@ spec:
                       description: |-
                         Source of the initial data. If omitted, the cluster starts empty.
 
-                        After bootstrap, it restores nothing. You can then remove it, or set only scheduleRef or store for the next rebuild. Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
+                        After bootstrap, it restores nothing. Then remove it, or set only scheduleRef or store for disaster recovery. Data on retained volumes of an EtcdCluster with the same name takes precedence, and status.restore reports this.
                       type: object
                       x-kubernetes-validations:
                         - message: must specify exactly one of backupRef, scheduleRef or store
@@ -2936,7 +2936,7 @@ spec:
                       description: |-
                         Whether to start empty if the object store is readable and has no trace of a backup or of a restore.
 
-                        One manifest then serves the first installation and every rebuild. A mistyped prefix looks like a first installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap, or while spec.bootstrap.from has a name, time or revision.
+                        One manifest then serves the first installation and disaster recovery. A mistyped prefix looks like a first installation, so status.restore and a Warning event report an empty start. It has no effect after bootstrap, or while spec.bootstrap.from has a name, time or revision.
                       type: boolean
                       default: false
                     decryption:
@@ -2976,11 +2976,6 @@ spec:
                 hibernation:
                   description: Stops all pods of a cluster that is not needed for a while, and keeps its data.
                   type: object
-                  x-kubernetes-validations:
-                    - fieldPath: .force
-                      message: 'must be false while spec.hibernation.enabled is false: it would also force the next
-                        hibernation'
-                      rule: self.enabled || !self.force
                   properties:
                     enabled:
                       description: |-
@@ -2989,15 +2984,15 @@ spec:
                         A hibernation is refused while bound API servers use the cluster. It waits for running backups, for unhealthy members, and for an operation in progress, such as a restore or a rolling restart.
                       type: boolean
                       default: false
-                    force:
+                    allowDisruption:
                       description: If true, the cluster hibernates despite bound API servers, running backups and
-                        unhealthy members. It still waits for an operation in progress. Set it back to false together
-                        with enabled.
+                        unhealthy members. It still waits for an operation in progress. This applies to every hibernation
+                        until you remove it.
                       type: boolean
                       default: false
                   default:
                     enabled: false
-                    force: false
+                    allowDisruption: false
               default:
                 members: 3
                 version: 3.7.3
@@ -3058,13 +3053,13 @@ spec:
                   minUnusedPercent: 45
                   minUnusedSize: 100Mi
                 recovery:
-                  skipRevisionBump: false
+                  allowRevisionDecrease: false
                 bootstrap:
                   startEmptyIfNoBackup: false
                 paused: false
                 hibernation:
                   enabled: false
-                  force: false
+                  allowDisruption: false
             status:
               description: Observed state of the etcd cluster.
               type: object
@@ -3242,7 +3237,7 @@ spec:
                         type: string
                         maxLength: 512
                       message:
-                        description: Explanation of the reason.
+                        description: What is wrong with the member, and what the operator or you can do about it.
                         type: string
                         maxLength: 4096
                       external:
@@ -3605,7 +3600,7 @@ spec:
                       type: string
                       maxLength: 512
                 volumeReplacement:
-                  description: The requested replacement of a volume. Omitted once that volume's claim is gone.
+                  description: The requested replacement of a volume. Omitted once that volume's PVC is gone.
                   type: object
                   required:
                     - request
@@ -3616,7 +3611,7 @@ spec:
                       type: string
                       maxLength: 512
                     expiresAt:
-                      description: Time after which the operator no longer deletes the claim.
+                      description: Time after which the operator no longer deletes the PVC.
                       type: string
                       format: date-time
                       maxLength: 64
@@ -4198,8 +4193,9 @@ spec:
                             type: string
                             maxLength: 512
                           state:
-                            description: 'Requested: the reservation is being checked. Accepted: the cluster may
-                              use the CA. Refused: a cluster in another namespace was using it; see spec.tls.sharedWithNamespaces.'
+                            description: 'Requested: the operator is checking whether the CA is in use. Accepted:
+                              the cluster may use the CA. Refused: the CA was in use by a cluster in another namespace;
+                              see spec.tls.sharedWithNamespaces.'
                             type: string
                             enum:
                               - Requested

@@ -111,8 +111,8 @@ class ClusterFinalizer:
         claims = ", ".join(claim.name for claim in await self._read_claims(cluster))
         if claims:
             message = (
-                f"The claims {claims} are kept, because {cause}. To serve the data again, apply the EtcdCluster. "
-                "Otherwise, delete the claims."
+                f"The PVCs {claims} are kept, because {cause}. To serve the data again, apply the EtcdCluster. "
+                "Otherwise, delete the PVCs."
             )
             self._events.emit(cluster.raw, "Warning", "RetainingVolume", message)
         guard = {"resourceVersion": cluster.metadata["resourceVersion"]}

@@ -171,7 +171,7 @@ class Action(Enum):
     )
     FORCE_HIBERNATION = Gate(
         operation=OperationName.HIBERNATION,
-        action="Hibernate with `force`",
+        action="Hibernate with `allowDisruption`",
         waits_for=(*_DATA_OPERATIONS, *_MEMBER_OPERATIONS),
         needs=(Need.NO_DEFRAGMENTATION,),
         note="All members resume from one pod template, so no change may be half done.",

@@ -57,6 +57,10 @@ MAX_LAG_ENTRIES = 1000
 POD_TERMINATION_TIMEOUT = timedelta(seconds=30)
 #: A full quota rejects the new pod until the quota controller has noticed the deletion, so one failure is not enough.
 POD_CREATION_TIMEOUT = timedelta(seconds=30)
+IMPORTED_CLAIM_ADVICE = (
+    "The data may be intact, because the PVC belongs to another member ID. If you imported the objects, do not force a "
+    "recovery. Pause the cluster, delete its ConfigMap and StatefulSet, and resume it."
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -230,11 +234,6 @@ class Membership:
         )
 
     @property
-    def unhealthy_message(self) -> str:
-        """What is wrong with each unhealthy member."""
-        return sentences(*(member.unhealthy_message for member in self.unhealthy))
-
-    @property
     def start_delay(self) -> str:
         """Why the first member that is slow to start has not started, or ""."""
         return next((member.start_delay for member in self.members if member.start_delay), "")
@@ -398,7 +397,9 @@ def _find_problem(
     if applied.member_record(name).joining and not (pod and pod.annotations.get(BOOTSTRAP_GUARD)):
         # A new member has no data yet. It logs the same error as one that lost its data if it reaches no peer.
         return _peers_unreachable(observed, f"The new member {name} has not reached the other members yet.")
-    return problem if list_entry else _with_other_member_of_claim(observed, applied, name, problem)
+    if list_entry is None and has_claim_of_other_member(observed, applied, name):
+        return replace(problem, message=sentences(problem.message, IMPORTED_CLAIM_ADVICE))
+    return problem
 
 
 def _describe_loading(observed: Observation, pod: Pod, answer: MemberProbe, list_entry: Member | None) -> str | None:
@@ -503,17 +504,11 @@ def _diagnose_foreign_volume(observed: Observation, applied: AppliedCluster, nam
     )
 
 
-def _with_other_member_of_claim(observed: Observation, applied: AppliedCluster, name: str, problem: Problem) -> Problem:
-    """Say if the data may only seem to be missing. Without a member list, nothing shows which record is outdated."""
+def has_claim_of_other_member(observed: Observation, applied: AppliedCluster, name: str) -> bool:
+    """Whether the data may only seem to be missing. Without a member list, nothing shows which record is outdated."""
     claim, member_id = observed.claim_of(name), applied.member_record(name).member_id
     record = volume_record(claim, name) if claim else None
-    if record is None or record.cluster_id != applied.cluster_id or member_id in ("", record.member_id):
-        return problem
-    advice = (
-        "Its claim records another member, whose data may be intact. If you imported the objects, do not force a "
-        "recovery. Pause the cluster, delete its ConfigMap and StatefulSet, and resume it."
-    )
-    return replace(problem, message=sentences(problem.message, advice))
+    return record is not None and record.cluster_id == applied.cluster_id and member_id not in ("", record.member_id)
 
 
 def _diagnose_member(observed: Observation, name: str, pod: Pod | None) -> Problem | None:
@@ -550,6 +545,13 @@ def _diagnose_health(
         return problem or member_problem(Reason.POD_STARTING, message)
     if answer is None:
         return problem or member_problem(Reason.HEALTH_CHECK_FAILED, f"The operator could not query member {name}.")
+    return _diagnose_answer(name, answer, foreign=foreign, list_entry=list_entry, problem=problem)
+
+
+def _diagnose_answer(
+    name: str, answer: MemberProbe, *, foreign: bool, list_entry: Member | None, problem: Problem | None
+) -> Problem | None:
+    """Return why the health check of a running member failed, or `None` if it passed."""
     report = answer.status
     if report and foreign:
         message = f"Member {name} serves the data of another etcd cluster ({hex_id(report.cluster_id)})."

@@ -171,7 +171,7 @@ def _missing_volume_records(claims: Iterable[Claim]) -> Iterator[PreflightProble
             message = (
                 f"{_describe(claim)} may contain etcd data, but it has no {n.GROUP} annotations. The members are not "
                 f"started. {_advice_to_use_data(claim)} To start a new cluster and leave the data unused, add the "
-                f"annotation {n.ALLOW_BOOTSTRAP}=true to the claim."
+                f"annotation {n.ALLOW_BOOTSTRAP}=true to the PVC."
             )
             yield PreflightProblem(reason=Reason.RECORD_UNREADABLE, message=message, scope=Scope.EVERYTHING)
 
@@ -264,7 +264,7 @@ def _conflict_message(applied: AppliedCluster, manifest: KubeObject, scope: Scop
         sentences.append("The member that needs this name cannot be added until the name is free.")
     if manifest.kind == CLAIM:
         label = f"{n.CLUSTER_LABEL}={applied.names.name}"
-        sentences.append(f"If you created the claim for this cluster, add the label {label} to it.")
+        sentences.append(f"If you created the PVC for this cluster, add the label {label} to it.")
     return " ".join(sentences)
 
 

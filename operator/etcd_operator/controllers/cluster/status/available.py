@@ -16,6 +16,11 @@ from etcd_operator.controllers.cluster.operations.restore.progress import cutove
 from etcd_operator.controllers.cluster.state.access_control import access_control_problem, are_clients_kept_out
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
+from etcd_operator.controllers.cluster.state.failures import (
+    describe_failures,
+    summarize_failures,
+    voters_that_broke_quorum,
+)
 from etcd_operator.controllers.cluster.state.fence import migration_fences, stale_fences
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.proxies import should_route_through_proxy
@@ -28,13 +33,11 @@ from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
 from etcd_operator.core.problem import sentences
 
-CUTOVER_MESSAGE = "The members are restarting with the restored data."
+_CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
-    "A migration has fenced the cluster, so it rejects writes and its pods are not ready. The data is intact. "
-    "Run 'kubectl get etcdmigrations -A' in the Kubernetes cluster of the migration's target. If the migration has "
-    "ended or no longer exists, nothing will lift this fence. Then check the etcd at the migration's other end. If "
-    "that accepts writes and has the data, you can delete this EtcdCluster and its PersistentVolumeClaims. Otherwise, "
-    "see Fenced in the troubleshooting guide."
+    "A migration has fenced the cluster, so it rejects writes. The data is intact. Run 'kubectl get etcdmigrations -A' "
+    "in the Kubernetes cluster of the migration's target, and if the migration has ended, see Fenced in the "
+    "troubleshooting guide."
 )
 _STALE_FENCE_MESSAGE = (
     "The restored data contains a fence, which is an alarm that a migration raised to block writes. The "
@@ -127,7 +130,7 @@ def _check_cutover(state: ClusterState) -> ConditionState | None:
     """The members are switching to restored data."""
     if not is_in_cutover(state):
         return None
-    message = cutover_delay_message(state) or CUTOVER_MESSAGE
+    message = cutover_delay_message(state) or _CUTOVER_MESSAGE
     return _unavailable(_reason_or_starting(state, Reason.RESTORING), message, state.membership.start_delay)
 
 
@@ -178,8 +181,8 @@ def _check_quorum_loss(state: ClusterState) -> ConditionState | None:
     if is_only_member_restarting(state):
         message = "The only member is restarting as planned. Requests fail until it is back."
         return _unavailable(Reason.QUORUM_LOST, message, members.start_delay)
-    message = f"The quorum is lost. Writes require {members.quorum_size} of {members.voter_count} voters."
-    return _unavailable(Reason.QUORUM_LOST, message, members.unhealthy_message, quorum_loss_advice(state))
+    message = f"Quorum lost: {summarize_failures(voters_that_broke_quorum(members))}."
+    return _unavailable(Reason.QUORUM_LOST, message, quorum_loss_advice(state))
 
 
 def _check_defragmentation(state: ClusterState) -> ConditionState | None:
@@ -187,7 +190,7 @@ def _check_defragmentation(state: ClusterState) -> ConditionState | None:
     members = state.membership
     if not all(member.is_defragmenting for member in members.members):
         return None
-    return _unavailable(members.members[0].unhealthy_reason, members.unhealthy_message)
+    return _unavailable(members.members[0].unhealthy_reason, describe_failures(members.unhealthy))
 
 
 def _available(state: ClusterState) -> ConditionState:
@@ -201,7 +204,8 @@ def _available(state: ClusterState) -> ConditionState:
 
 
 def _unknown(state: ClusterState) -> ConditionState:
-    message = f"The operator cannot determine whether clients can write. {state.membership.unhealthy_message}"
+    failures = describe_failures(state.membership.unhealthy)
+    message = sentences("The operator cannot determine whether clients can write.", failures)
     return ConditionState("Available", "Unknown", Reason.QUORUM_UNKNOWN, message)
 
 

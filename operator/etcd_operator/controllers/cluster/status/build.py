@@ -88,15 +88,12 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     available, progressing, degraded = _evaluate_conditions(state, reports, outcome)
     phase, ready = summarize_cluster(state, reports, available, progressing, degraded)
     warning = spec_warning_condition(state)
-    if warning and phase == "Ready":
-        ready = replace(ready, message="The cluster is healthy, but its spec has a warning. See condition SpecWarning.")
+    deletion = deletion_condition(state.observed)
     operator_rollout, up_to_date = evaluate_operator_rollout(state, reports, turn, phase, progressing, degraded)
-    if operator_rollout and phase == "Ready":
-        note = f"Its pods have not restarted for the operator upgrade yet ({up_to_date.reason})."
-        ready = replace(ready, message=sentences(ready.message, note))
+    if phase == "Ready":
+        ready = _with_reminders(ready, warning, up_to_date if operator_rollout else None)
     if (waiting := reports.first(ReportKind.WAITING)) and waiting.message not in ready.message:
         ready = replace(ready, message=sentences(ready.message, waiting.message))
-    deletion = deletion_condition(state.observed)
     if deletion and phase == "Ready":
         phase, ready = "Terminating", ConditionState("Ready", "False", deletion.reason, deletion.message)
     elif deletion:
@@ -145,6 +142,16 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     )
     fields = {name: value for operation in OPERATIONS for name, value in operation.status_fields(state).items()}
     return _keep_blocked_fields(state, new_status.model_copy(update=fields))
+
+
+def _with_reminders(
+    ready: ConditionState, warning: ConditionState | None, rollout: ConditionState | None
+) -> ConditionState:
+    """Add the spec warning and the pending rollout to the message of a ready cluster."""
+    message = f"The cluster is healthy. Warning: {warning.message}" if warning else ready.message
+    if rollout:
+        message = sentences(message, f"Its pods have not restarted for the operator upgrade yet ({rollout.reason}).")
+    return replace(ready, message=message)
 
 
 def _evaluate_conditions(state: ClusterState, reports: Reports, outcome: Outcome) -> tuple[ConditionState, ...]:
@@ -224,7 +231,8 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _member_status(state: ClusterState, member: MemberState, reports: Reports, external: str | None) -> MemberStatus:
-    reason, message = member.unhealthy_reason, member.unhealthy_message
+    advice = (report.message for report in reports.about(member, ReportKind.MEMBER_ADVICE))
+    reason, message = member.unhealthy_reason, sentences(member.unhealthy_message, *advice)
     for note in reports.about(member, ReportKind.MEMBER_STATE):
         reason, message = note.reason, note.message
     if state.applied.is_hibernated and member.pod is None:

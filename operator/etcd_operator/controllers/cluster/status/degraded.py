@@ -16,9 +16,9 @@ from etcd_operator.controllers.cluster.operations.tls.operation import report_un
 from etcd_operator.controllers.cluster.operations.tls.requests import describe_request_problem, members_await_issuer
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
+from etcd_operator.controllers.cluster.state.failures import describe_failures
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.proxies import proxy_problem
-from etcd_operator.controllers.cluster.status.available import CUTOVER_MESSAGE
 from etcd_operator.controllers.cluster.status.expected_outages import is_outage_planned, is_starting
 from etcd_operator.controllers.cluster.status.progressing import first_member_problem
 from etcd_operator.controllers.cluster.status.reports import Reports
@@ -41,7 +41,7 @@ def degraded_condition(state: ClusterState, reports: Reports, outcome: Outcome) 
             request_problem,
         )
     elif outage := reports.first(ReportKind.OUTAGE):
-        other = _during_outage(state, reports, outcome.rejection) or _not_degraded(outage.reason, outage.message)
+        other = _during_outage(state, reports, outcome.rejection) or _not_degraded(outage.reason)
     elif state.applied.bootstrapped:
         other = _after_bootstrap(state, reports, outcome.rejection)
     else:
@@ -56,7 +56,7 @@ def _degraded(reason: str, *messages: str | None) -> ConditionState:
     return ConditionState("Degraded", "True", reason, sentences(*messages))
 
 
-def _not_degraded(reason: str, message: str) -> ConditionState:
+def _not_degraded(reason: str, message: str = "") -> ConditionState:
     return ConditionState("Degraded", "False", reason, message)
 
 
@@ -73,7 +73,7 @@ def _before_bootstrap(state: ClusterState, rejection: Problem | None) -> Conditi
             return _degraded(Reason.BACKUP_UNAVAILABLE, backup_problem.message)
     if state.problems and not state.initialized:
         return _degraded(Reason.INVALID_SPEC, *state.problems)
-    return _not_degraded(Reason.BOOTSTRAPPING, "The cluster is being created.")
+    return _not_degraded(Reason.BOOTSTRAPPING)
 
 
 def _during_outage(state: ClusterState, reports: Reports, rejection: Problem | None) -> ConditionState | None:
@@ -96,14 +96,18 @@ def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem |
     if delay := cutover_delay_message(state):
         return _degraded(Reason.RESTORING, delay)
     if is_in_cutover(state):
-        return _not_degraded(Reason.RESTORING, CUTOVER_MESSAGE)
+        return _not_degraded(Reason.RESTORING)
     if is_starting(state) and not first_member_problem(state):
-        return _not_degraded(Reason.STARTING, "The members are starting.")
+        return _not_degraded(Reason.STARTING)
+    return _while_serving(state, reports, rejection)
+
+
+def _while_serving(state: ClusterState, reports: Reports, rejection: Problem | None) -> ConditionState:
     if report := reports.first(ReportKind.URGENT) or reports.first(ReportKind.WRITES_REJECTED):
         return _degraded(report.reason, report.message)
     members = state.membership
     if unhealthy := [member for member in members.unhealthy if not is_outage_planned(state, member)]:
-        return _degraded(Reason.MEMBERS_UNHEALTHY, *(_describe_unhealthy(reports, member) for member in unhealthy))
+        return _degraded(Reason.MEMBERS_UNHEALTHY, _describe_unhealthy(reports, unhealthy))
     if problem := rejection or reverted_rollout(state) or reports.first(ReportKind.NEEDS_ATTENTION):
         return _degraded(problem.reason, problem.message)
     size = state.observed.cluster.spec.members
@@ -111,7 +115,7 @@ def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem |
         message = f"Only {members.voter_count} of {size} members are voters until the membership change is complete."
         return _degraded(Reason.MEMBERS_INCOMPLETE, message)
     if busy := [member for member in members.unhealthy if member.is_defragmenting]:
-        return _not_degraded(busy[0].unhealthy_reason, members.unhealthy_message)
+        return _not_degraded(busy[0].unhealthy_reason, describe_failures(members.unhealthy))
     if restarting := [member.name for member in members.unhealthy]:
         return _not_degraded(Reason.RESTARTING_MEMBERS, f"A planned restart of {', '.join(restarting)} is in progress.")
     if proxies := proxy_problem(state):
@@ -129,12 +133,13 @@ def _healthy(state: ClusterState, reports: Reports) -> ConditionState:
         return _not_degraded(Reason.MEMBERS_COLOCATED, shared)
     if joining := [member.name for member in state.membership.members if not member.healthy]:
         return _not_degraded(Reason.ALL_HEALTHY, f"All voters are healthy. Waiting for {', '.join(joining)} to join.")
-    return _not_degraded(Reason.ALL_HEALTHY, "All members are healthy.")
+    return _not_degraded(Reason.ALL_HEALTHY)
 
 
-def _describe_unhealthy(reports: Reports, member: MemberState) -> str:
-    advice = (report.message for report in reports.about(member, ReportKind.MEMBER_ADVICE))
-    return sentences(member.unhealthy_message, *advice)
+def _describe_unhealthy(reports: Reports, members: list[MemberState]) -> str:
+    """Describe the members. With several, the advice for each is only in status.members."""
+    advice = reports.about(members[0], ReportKind.MEMBER_ADVICE) if len(members) == 1 else []
+    return sentences(describe_failures(members), *(report.message for report in advice))
 
 
 def _describe_shared_nodes(state: ClusterState) -> str | None:

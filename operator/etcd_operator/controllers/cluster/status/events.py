@@ -26,6 +26,10 @@ def _step_event(step: steps.Step, operation: OperationName | None, *, published:
         return Event(type="Normal", reason=reason, message=sentences(action, step.reason))
 
     match step:
+        case steps.Annotate() if operation is OperationName.MEMBERSHIP_CHANGE:
+            return normal("RetainingVolume", f"Retaining PersistentVolumeClaim {step.name}.")
+        case _ if steps.is_bookkeeping(step):
+            return None
         case steps.RecordBootstrap():
             return normal("Bootstrapped")
         case steps.RequestCertificate():
@@ -66,10 +70,6 @@ def _step_event(step: steps.Step, operation: OperationName | None, *, published:
             return normal("DisablingDowngrade", "Disabling the downgrade in etcd.")
         case steps.RetainVolume():
             return normal("RetainingVolume", f"Setting the reclaim policy of PersistentVolume {step.volume} to Retain.")
-        case steps.Annotate() if operation is OperationName.MEMBERSHIP_CHANGE:
-            return normal("RetainingVolume", f"Retaining PersistentVolumeClaim {step.name}.")
-        case steps.Annotate() if step.kind == "Pod" and step.labels:
-            return normal("Applying", f"Updating the labels of Pod {step.name}.")
     return None
 
 
@@ -108,12 +108,12 @@ def _condition_event(old: Condition | None, new: Condition) -> Event | None:
         case "Degraded", "False" if new.reason in {Reason.MEMBERS_COLOCATED, Reason.QUOTA_NEARLY_FULL} or (
             old is not None and old.status == "True"
         ):
-            return Event(type="Normal", reason=new.reason, message=new.message)
+            return Event(type="Normal", reason=new.reason, message=new.message or "The cluster is no longer degraded.")
         case "UpToDate", "False":
             is_failure = new.reason == Reason.ROLLOUT_FAILED
             return Event(type="Warning" if is_failure else "Normal", reason=new.reason, message=new.message)
         case "UpToDate", "True" if old is not None and old.status == "False":
-            return Event(type="Normal", reason=new.reason, message=new.message)
+            return Event(type="Normal", reason=new.reason, message="No pod has to restart for an operator upgrade.")
         case "Progressing", "True" if new.reason == Reason.CHANGING_VOLUMES:
             return Event(type="Normal", reason=new.reason, message=new.message)
         case "Progressing", "False" if new.reason not in {Reason.RECONCILED, Reason.PAUSED, *EXPECTED_OUTAGE_REASONS}:

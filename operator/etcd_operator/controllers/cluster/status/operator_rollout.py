@@ -38,9 +38,7 @@ def evaluate_operator_rollout(
             UP_TO_DATE, "Unknown", state.preflight_problem.reason, state.preflight_problem.message
         )
     if rollout is None:
-        return None, ConditionState(
-            UP_TO_DATE, "True", Reason.TEMPLATES_CURRENT, "No pod has to restart for an operator upgrade."
-        )
+        return None, ConditionState(UP_TO_DATE, "True", Reason.TEMPLATES_CURRENT, "")
     deferred = rollout.model_copy(update={"phase": "Deferred", "started_at": None})
     if is_skipped(cluster, rollout):
         message = (

@@ -5,12 +5,11 @@ from dataclasses import replace
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.common.operation import Report, ReportKind
 from etcd_operator.controllers.cluster.operations.common.steps import (
-    Annotate,
     CommitDatabase,
     Delete,
     Outcome,
     Plan,
-    Step,
+    is_bookkeeping,
 )
 from etcd_operator.controllers.cluster.operations.downgrade.rules import describe_downgrade_preparation
 from etcd_operator.controllers.cluster.operations.gates import OperationName
@@ -20,7 +19,10 @@ from etcd_operator.controllers.cluster.operations.recovery.force_new_cluster imp
     recovery_rejection_reason,
 )
 from etcd_operator.controllers.cluster.operations.recovery.preconditions import describe_recovery_delay
-from etcd_operator.controllers.cluster.operations.restore.progress import restore_refusal_message
+from etcd_operator.controllers.cluster.operations.restore.progress import (
+    build_restore_progress,
+    restore_refusal_message,
+)
 from etcd_operator.controllers.cluster.operations.rollout.restart import describe_restart_cause
 from etcd_operator.controllers.cluster.operations.rollout.revert import reverted_rollout
 from etcd_operator.controllers.cluster.operations.tls.requests import describe_request_problem, members_await_issuer
@@ -54,9 +56,7 @@ def progressing_condition(state: ClusterState, reports: Reports, outcome: Outcom
         condition = replace(condition, message=add_start_delay(state, condition.message))
     rejection = outcome.rejection
     if rejection is None:
-        return condition or _stopped(
-            Reason.RECONCILED, "The cluster matches its spec.", describe_ignored_force_from(state)
-        )
+        return condition or _stopped(Reason.RECONCILED, describe_ignored_force_from(state))
     if condition is None:
         return _stopped(rejection.reason, rejection.message)
     return replace(condition, message=sentences(condition.message, rejection.message))
@@ -104,12 +104,15 @@ def _check_data_operations(state: ClusterState, plan: Plan) -> ConditionState | 
     """Report a restore or a quorum recovery that waits, is in progress or was rejected."""
     if refusal := restore_refusal_message(state):
         return _stopped(Reason.RESTORE_REJECTED, refusal)
-    if plan.operation is OperationName.RESTORE:
-        return _progressing(Reason.RESTORING, _describe_plan(plan))
+    if plan.operation is OperationName.RESTORE or (state.applied.is_restoring and _is_bookkeeping(plan)):
+        restore = build_restore_progress(state) if _is_bookkeeping(plan) else None
+        return _progressing(Reason.RESTORING, restore.message if restore else _describe_plan(plan))
     if refusal := recovery_rejection_reason(state):
         return _stopped(Reason.RECOVERY_REJECTED, refusal)
     if delay := describe_recovery_delay(state):
         return _progressing(Reason.POD_STARTING, delay)
+    if (recovery := state.applied.recovery) and state.is_active(OperationName.RECOVERY) and _is_bookkeeping(plan):
+        return _progressing(Reason.RECOVERING_QUORUM, f"Recovering quorum from {recovery.member}.")
     if plan.operation is OperationName.RECOVERY or state.is_active(OperationName.RECOVERY):
         return _progressing(Reason.RECOVERING_QUORUM, _describe_plan(plan) or "The recovered member is starting.")
     return None
@@ -158,19 +161,16 @@ def _check_unapplied_changes(state: ClusterState, reports: Reports) -> Condition
     return _stopped(Reason.CLIENT_SECRET_SYNC_FAILED, problem) if problem else None
 
 
+def _is_bookkeeping(plan: Plan) -> bool:
+    return bool(plan.steps) and not plan.waiting and all(map(is_bookkeeping, plan.steps))
+
+
 def _describe_plan(plan: Plan) -> str:
-    return plan.waiting or sentences(*(sentence for step in plan.steps for sentence in _describe_step(step)))
-
-
-def _describe_step(step: Step) -> tuple[str, ...]:
-    """Return a step's reason. For a deletion or a metadata update, a sentence that names the object comes first."""
-    match step:
-        case Delete():
-            return f"Deleting {step.kind} {step.name}.", step.reason
-        case Annotate():
-            return f"Updating the metadata of {step.kind} {step.name}.", step.reason
-        case _:
-            return (step.reason,)
+    """Return what the plan waits for, or else describe its first step."""
+    if plan.waiting or not plan.steps:
+        return plan.waiting
+    step = plan.steps[0]
+    return sentences(f"Deleting {step.kind} {step.name}.", step.reason) if isinstance(step, Delete) else step.reason
 
 
 def pending_changes(state: ClusterState, reports: Reports) -> tuple[str, ...]:
@@ -190,7 +190,7 @@ def _describe_pending_restart(state: ClusterState) -> str:
     if wait_message and not state.is_active(OperationName.RESTART):
         return wait_message
     if state.applied.reverted:
-        return "The rollout is stopped, because a new pod was not created."
+        return "The rolling restart is stopped, because a new pod was not created."
     return "A rolling restart applies the change."
 
 

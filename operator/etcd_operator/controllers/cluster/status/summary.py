@@ -5,7 +5,10 @@ from dataclasses import replace
 from etcd_operator.api.cluster.reasons import HIBERNATION_REASONS, Reason
 from etcd_operator.api.cluster.status import ClusterPhase
 from etcd_operator.controllers.cluster.operations.common.operation import ReportKind
-from etcd_operator.controllers.cluster.operations.recovery.preconditions import is_request_void_while_paused
+from etcd_operator.controllers.cluster.operations.recovery.preconditions import (
+    is_request_void_while_paused,
+    requested_source,
+)
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_only_unready_sidecars
 from etcd_operator.controllers.cluster.state.proxies import is_proxy_rolled_out
@@ -52,21 +55,31 @@ def summarize_cluster(
         phase, cause = _summarize_available(state, reports, progressing, degraded)
     else:
         phase, cause = _summarize_outage(available, progressing, degraded)
-    if phase == "QuorumLost" and is_request_void_while_paused(state):
-        note = "A pause ends any request in spec.recovery. If you need a recovery, resume the cluster first."
-        cause = replace(cause, message=sentences(cause.message, note))
-    elif phase == "QuorumLost" and state.applied.is_recovering and _is_blocked(progressing):
-        cause = replace(cause, message=sentences("The quorum recovery is blocked.", progressing.message))
-    elif phase == "QuorumLost" and state.observed.cluster.spec.recovery.force_from and _is_blocked(progressing):
-        cause = replace(cause, message=sentences(cause.message, "The quorum recovery is blocked.", progressing.message))
-    elif phase == "QuorumLost" and progressing.reason == Reason.POD_STARTING:  # A requested recovery waits.
-        cause = replace(cause, message=sentences(cause.message, progressing.message))
-    elif phase == "QuorumLost" and state.applied.is_rolling_out and len(state.applied.members) == 1:
-        note = "A cluster with one member is unavailable during a restart. If it does not return, revert the change."
-        cause = replace(cause, message=sentences(cause.message, note))
+    if phase == "QuorumLost":
+        cause = replace(cause, message=_describe_quorum_loss(state, cause.message, progressing))
     if available.status == "Unknown":
         return phase, ConditionState("Ready", "Unknown", cause.reason, cause.message)
     return phase, ConditionState("Ready", "True" if phase == "Ready" else "False", cause.reason, cause.message)
+
+
+def _describe_quorum_loss(state: ClusterState, message: str, progressing: ConditionState) -> str:
+    """Add why a requested quorum recovery does not proceed, or why the only member may be down."""
+    is_requested = state.observed.cluster.spec.recovery.force_from is not None
+    if is_request_void_while_paused(state):
+        note = "A pause ends any request in spec.recovery. If you need a recovery, resume the cluster first."
+        return sentences(message, note)
+    if state.applied.is_recovering and _is_blocked(progressing):
+        return sentences("The quorum recovery is blocked.", progressing.message)
+    if progressing.reason == Reason.RECOVERY_REJECTED and requested_source(state) is None:
+        return sentences(message, "The request in spec.recovery is ignored, as confirm is not status.quorumLost.id.")
+    if is_requested and _is_blocked(progressing):
+        return sentences(message, "The quorum recovery is blocked.", progressing.message)
+    if progressing.reason == Reason.POD_STARTING:  # A requested recovery waits.
+        return sentences(message, progressing.message)
+    if state.applied.is_rolling_out and len(state.applied.members) == 1:
+        note = "A cluster with one member is unavailable during a restart. If it does not return, revert the change."
+        return sentences(message, note)
+    return message
 
 
 def _summarize_outage(available: ConditionState, progressing: ConditionState, degraded: ConditionState) -> Summary:
@@ -106,6 +119,11 @@ def _summarize_available(
         return "Degraded", degraded
     if progressing.reason == Reason.CHANGING_MEMBERS:
         return "Scaling", progressing
+    return _summarize_healthy(state, reports, progressing)
+
+
+def _summarize_healthy(state: ClusterState, reports: Reports, progressing: ConditionState) -> Summary:
+    """Decide whether the remaining work keeps a cluster without a problem from being Ready."""
     previous = state.observed.cluster.status
     phase: ClusterPhase = "Creating" if previous.phase == "Creating" else "Updating"
     if previous.phase == "Resuming" and progressing.reason in (Reason.RECONCILING, Reason.RECONCILED):

@@ -290,7 +290,7 @@ def test_cluster_does_not_hibernate(change: Change) -> None:
     + given.annotations("pods", "a-1", template_hash="new"),
 )
 def test_hibernation_cannot_be_forced(change: Change) -> None:
-    base = given.spec(hibernation={"enabled": True, "force": True})
+    base = given.spec(hibernation={"enabled": True, "allowDisruption": True})
     assert_prevents(change, hibernate, base)
 
 

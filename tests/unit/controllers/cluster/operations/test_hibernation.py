@@ -12,7 +12,7 @@ from support.status import progressing_condition, status_for
 
 def without_members() -> Observation:
     """Build a hibernated cluster whose members have stopped, and whose proxies still run."""
-    requested = apply_plans(with_spec(proxied(), hibernation={"enabled": True, "force": True}))
+    requested = apply_plans(with_spec(proxied(), hibernation={"enabled": True, "allowDisruption": True}))
     return with_proxy_config(replace(without(requested, "pods"), answers={}))
 
 

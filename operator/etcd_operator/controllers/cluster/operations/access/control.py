@@ -46,6 +46,9 @@ def close_client_ports(state: ClusterState) -> Plan | None:
     return sync_network_policies(state)
 
 
+_UPDATING_USERS = "Updating etcd's users and roles."
+
+
 def sync_access_control(state: ClusterState) -> Plan | None:
     """Plan the next change of etcd's users and roles, or the next update of the access record."""
     applied, store, record = state.applied, state.observed.auth, state.applied.access
@@ -66,6 +69,11 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         if has_outdated_login(state):
             return None  # Without authentication, that endpoint would grant everything.
         return _send(state, changes) if changes else _stop(state, store)
+    return _sync_users(state, store, record, changes)
+
+
+def _sync_users(state: ClusterState, store: AuthStore, record: AccessRecord, changes: list[AuthChange]) -> Plan | None:
+    """Record the intended clients and any restart that the changes require, send the changes, and record the result."""
     clients = {user.name for user in access_control.wanted_users(state, store) if user.identity is None}
     # Someone may have deleted the user of a removed client by hand, which leaves its watches open too.
     ends_reads = any(change.ends_reads for change in changes) or not clients.issuperset(record.clients)
@@ -79,13 +87,13 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         is_restart_due=record.is_restart_due or (ends_reads and _may_have_clients(state)),
     )
     if intent != record:
-        return _record(state, intent, "Preparing a change of etcd's users and roles.")
+        return _record(state, intent, _UPDATING_USERS, is_silent=True)
     if changes:
         return _send(state, changes)
     updated = _with_restart_progress(
-        state, replace(record, cluster_id=applied.cluster_id, clients=tuple(sorted(clients)))
+        state, replace(record, cluster_id=state.applied.cluster_id, clients=tuple(sorted(clients)))
     )
-    return _record(state, updated, "The users and roles in etcd match the spec.") if updated != record else None
+    return _record(state, updated, _UPDATING_USERS, is_silent=True) if updated != record else None
 
 
 def _start(state: ClusterState, store: AuthStore) -> Plan | None:
@@ -134,8 +142,8 @@ def _with_restart_progress(state: ClusterState, record: AccessRecord) -> AccessR
     return record
 
 
-def _record(state: ClusterState, record: AccessRecord | None, reason: str) -> Plan:
-    return record_applied_state(replace(state.applied, access=record), reason)
+def _record(state: ClusterState, record: AccessRecord | None, reason: str, *, is_silent: bool = False) -> Plan:
+    return record_applied_state(replace(state.applied, access=record), reason, is_silent=is_silent)
 
 
 def _send(state: ClusterState, changes: Sequence[AuthChange]) -> Plan | None:

@@ -4,6 +4,7 @@ The rules for the proxy run after the rules for the members, so that a problem w
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from etcd_operator.controllers.cluster.operations.common.drift import apply_steps
 from etcd_operator.controllers.cluster.operations.common.steps import Delete, Plan
@@ -83,7 +84,11 @@ def sync_network_policies(state: ClusterState) -> Plan | None:
     This rule runs before any member is restarted or replaced for being unhealthy, because a missing policy can be the
     cause. If the API server rejects a policy, the other rules still run.
     """
-    return Plan.if_any(apply_steps(state, state.observed.objects.network_policies, network_policies(state.applied)))
+    steps = apply_steps(state, state.observed.objects.network_policies, network_policies(state.applied))
+    helper_policy = state.applied.names.restore_policy
+    return Plan.if_any(
+        replace(step, is_silent=True) if step.manifest["metadata"]["name"] == helper_policy else step for step in steps
+    )
 
 
 def remove_proxy(state: ClusterState) -> Plan | None:
@@ -106,7 +111,7 @@ def remove_proxy(state: ClusterState) -> Plan | None:
         if manifest is not None
     }
     return Plan.if_any(
-        Delete.of(manifest, "It is no longer needed.")
+        Delete.of(manifest, "It is no longer needed.", is_silent=manifest.name == applied.names.restore_policy)
         for manifest in _owned_objects(state)
         if (manifest.kind, manifest.name) not in wanted
     )

@@ -114,7 +114,7 @@ def remove_abandoned_members(state: ClusterState) -> Plan | None:
     # Otherwise, the claims keep the nodes that the scheduler chose. A new one could take the zone of a bound one.
     if applied_spec_json(record.spec) != applied_spec_json(applied.spec):
         steps += [
-            Delete.of(claim, "The cluster never started and is being created again. This claim has no volume.")
+            Delete.of(claim, "The cluster never started and is being created again. This PVC has no volume.")
             for claim in _claims_without_volume(state)
         ]
     return Plan(steps=tuple(steps))
@@ -134,7 +134,7 @@ def _remove_recreated_claims(state: ClusterState) -> Plan | None:
     if state.observed.stateful_set or not state.initialized or state.applied.awaits_backup:
         return None
     return Plan.if_any(
-        Delete.of(claim, "The cluster never started. This claim has no volume, and is from an earlier spec.")
+        Delete.of(claim, "The cluster never started. This PVC has no volume, and is from an earlier spec.")
         for claim in _claims_without_volume(state)
         if claim.spec.get("storageClassName") != state.applied.spec.storage.storage_class_name
         if not claim.spec.keys() & {"dataSource", "dataSourceRef", "selector"}  # The user has prepared such a claim.

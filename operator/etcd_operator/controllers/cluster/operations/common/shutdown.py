@@ -21,9 +21,9 @@ from etcd_operator.core.kube.views import Pod
 POD_REMOVAL_DELAY = timedelta(seconds=15)
 
 
-def record_applied_state(applied: AppliedCluster, reason: str) -> Plan:
+def record_applied_state(applied: AppliedCluster, reason: str, *, is_silent: bool = False) -> Plan:
     """Write the applied state to the ConfigMap, which pods start from. The next reconcile updates the StatefulSet."""
-    return Plan.of(Apply.of(config_map(applied), reason))
+    return Plan.of(Apply.of(config_map(applied), reason, is_silent=is_silent))
 
 
 def record_restore(applied: AppliedCluster, restore: PendingRestore | None, reason: str) -> Plan:

@@ -34,11 +34,13 @@ class Apply(base.Apply):
     """
 
     absent: bool
+    #: See `is_bookkeeping`.
+    is_silent: bool = False
 
     @classmethod
-    def of(cls, manifest: Manifest, reason: str) -> Self:
+    def of(cls, manifest: Manifest, reason: str, *, is_silent: bool = False) -> Self:
         """Build the step for a manifest that was not compared with a live object, and add its hash."""
-        return cls(manifest=with_hash(manifest), absent=True, reason=reason)
+        return cls(manifest=with_hash(manifest), absent=True, reason=reason, is_silent=is_silent)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -168,6 +170,8 @@ class Delete(base.Delete):
 
     #: Whether the proxies must stop sending new connections to this member before its pod is deleted.
     drain_first: bool = False
+    #: See `is_bookkeeping`.
+    is_silent: bool = False
 
     @classmethod
     def of(
@@ -178,6 +182,7 @@ class Delete(base.Delete):
         propagation: Propagation = "Background",
         grace_seconds: int | None = None,
         drain_first: bool = False,
+        is_silent: bool = False,
     ) -> Self:
         """Build the step for an observed object, with its UID as a precondition."""
         return cls(
@@ -188,7 +193,13 @@ class Delete(base.Delete):
             propagation=propagation,
             grace_seconds=grace_seconds,
             drain_first=drain_first,
+            is_silent=is_silent,
         )
+
+
+def is_bookkeeping(step: Step) -> bool:
+    """Whether the step only updates the operator's records or cleans up after it. Users need no event for that."""
+    return isinstance(step, Annotate) or (isinstance(step, Apply | Delete) and step.is_silent)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

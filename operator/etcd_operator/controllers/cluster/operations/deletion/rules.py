@@ -61,7 +61,7 @@ def create_orphan_marker(state: ClusterState) -> Plan | None:
     marker = owned_object(applied, "ConfigMap", observed.names.orphan_marker, data={MARKER_UID_KEY: applied.uid})
     if is_orphaned(observed):
         del marker["metadata"]["ownerReferences"]
-    return Plan.of(Apply.of(marker, _IN_USE_REASON))
+    return Plan.of(Apply.of(marker, _IN_USE_REASON, is_silent=True))
 
 
 def protect_objects(state: ClusterState) -> Plan | None:
@@ -73,11 +73,11 @@ def protect_objects(state: ClusterState) -> Plan | None:
     if in_use is None:
         manifest = owned_object(state.applied, "ConfigMap", observed.names.in_use, data={"note": _IN_USE_NOTE})
         del manifest["metadata"]["ownerReferences"]
-        return Plan.of(Apply.of(manifest, _IN_USE_REASON))
+        return Plan.of(Apply.of(manifest, _IN_USE_REASON, is_silent=True))
     if in_use.is_terminating:
         return None
     second = {"apiVersion": "v1", "kind": "ConfigMap", "name": in_use.name, "uid": in_use.uid}
-    return Plan.if_any(_set_owners(observed, in_use, [second], _IN_USE_REASON))
+    return Plan.if_any(_set_owners(observed, in_use, [second], _IN_USE_REASON, is_silent=True))
 
 
 def release_objects(state: ClusterState) -> Plan | None:
@@ -89,7 +89,9 @@ def release_objects(state: ClusterState) -> Plan | None:
     if in_use and (steps := _set_owners(observed, in_use, [], _UNUSED_REASON)):
         return Plan.if_any(steps)
     marker = observed.objects.config_maps.get(observed.names.orphan_marker)
-    return Plan.if_any(Delete.of(live, _UNUSED_REASON) for live in (in_use, marker) if live and not live.is_terminating)
+    return Plan.if_any(
+        Delete.of(live, _UNUSED_REASON, is_silent=True) for live in (in_use, marker) if live and not live.is_terminating
+    )
 
 
 def is_orphaned(observed: Observation) -> bool:

@@ -23,7 +23,7 @@ from etcd_operator.controllers.cluster.operations.rollout.restart import is_unre
 from etcd_operator.controllers.cluster.state.applied.quota import largest_database_bytes
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_been_ready, has_only_unready_sidecars
-from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.controllers.cluster.state.members import MemberDefragmentation, MemberState
 from etcd_operator.core.etcd.durations import time_for_data
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
@@ -156,33 +156,71 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     """
     if member.foreign or find_blocker(state, Action.HEAL_MEMBER):
         return None
-    if state.membership.fences and not member.placement.is_unavailable:
-        # A fence makes every pod unready, so unreadiness proves no failure.
-        return None
     if member.placement.is_unavailable:
         return Remediation.REPLACE
+    if state.membership.fences:
+        return None  # A fence makes every pod unready, so unreadiness proves no failure.
     if member.defragmentation and not member.healthy:
-        if state.observed.at - member.defragmentation.started_at < DEFRAGMENTATION_TIME_LIMIT:
-            return None
-        return Remediation.REPLACE if state.applied.in_memory else Remediation.RESTART
-    if member.pod is None or (member.role == "Learner" and not is_stuck_learner(state, member)):
+        return _remediate_defragmentation(state, member.defragmentation)
+    if _is_expected_to_be_down(state, member):
         return None
-    if member.pod.is_terminating and member.name in state.observed.placements:
-        return None  # The node is available, so a new member would have to wait for the same pod.
     if is_unready_after_update(state, member) and not state.applied.in_memory:
-        hangs = member.problem is None and member.pod.container("etcd").started and not member.pod.is_terminating
-        return Remediation.RESTART if hangs and not state.membership.is_catching_up(member) else None
-    if not member.pod.node or (member.problem and member.problem.reason not in REPLACEABLE_REASONS):
+        return Remediation.RESTART if _hangs_after_update(state, member) else None
+    if _has_cause_outside_member(member):
         return None
-    is_running_normally = member.problem is None and member.active_pod is not None
-    if member.role == "Learner" and state.applied.member_record(member.name).joining:
-        # No record lists the directory of a member that never served. Each replacement would leave one behind.
-        return Remediation.RESTART if is_running_normally else None
+    if _has_never_served(state, member):
+        # No record lists the directory of such a member. Each replacement would leave one behind.
+        return Remediation.RESTART if _runs_without_error(member) else None
+    if _restart_may_help(state, member):
+        return Remediation.RESTART
+    if _replacement_could_join(state):
+        return Remediation.REPLACE
+    return None
+
+
+def _remediate_defragmentation(state: ClusterState, defragmentation: MemberDefragmentation) -> Remediation | None:
+    if state.observed.at - defragmentation.started_at < DEFRAGMENTATION_TIME_LIMIT:
+        return None
+    return Remediation.REPLACE if state.applied.in_memory else Remediation.RESTART
+
+
+def _is_expected_to_be_down(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member is between two pods, or is a learner that still has time to catch up."""
+    if member.pod is None or (member.role == "Learner" and not is_stuck_learner(state, member)):
+        return True
+    # If the node is known to be available, a new member would have to wait for the same pod.
+    return member.pod.is_terminating and member.name in state.observed.placements
+
+
+def _hangs_after_update(state: ClusterState, member: MemberState) -> bool:
+    pod = member.active_pod
+    has_started = pod is not None and pod.container("etcd").started
+    return has_started and member.problem is None and not state.membership.is_catching_up(member)
+
+
+def _has_cause_outside_member(member: MemberState) -> bool:
+    """Whether the pod is unscheduled, or has a problem that a new process or data directory would have too."""
+    return not member.node or (member.problem is not None and member.problem.reason not in REPLACEABLE_REASONS)
+
+
+def _has_never_served(state: ClusterState, member: MemberState) -> bool:
+    return member.role == "Learner" and state.applied.member_record(member.name).joining
+
+
+def _runs_without_error(member: MemberState) -> bool:
+    return member.problem is None and member.active_pod is not None
+
+
+def _restart_may_help(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member hangs, has not been restarted yet, and would keep its data and its progress."""
     keeps_data = not state.applied.in_memory and not deleted_claim(state, member)
     is_lagging_voter = member.role == "Voter" and state.membership.is_catching_up(member)
-    if is_running_normally and keeps_data and not is_lagging_voter and not _was_restarted(state, member):
-        return Remediation.RESTART
-    return None if state.observed.is_dns_failing else Remediation.REPLACE  # A new member needs DNS to find its peers.
+    return _runs_without_error(member) and keeps_data and not is_lagging_voter and not _was_restarted(state, member)
+
+
+def _replacement_could_join(state: ClusterState) -> bool:
+    """Whether a new member could find its peers, which needs DNS."""
+    return not state.observed.is_dns_failing
 
 
 def _was_restarted(state: ClusterState, member: MemberState) -> bool:

@@ -269,6 +269,6 @@ def clear_abandoned_marks(state: ClusterState) -> Plan | None:
         if claim is None or not claim.annotations.get(n.ABANDONED) or claim.is_terminating:
             continue
         if member.healthy and member.is_pod_ready:
-            reason = f"Member {member.name} is using this volume."
+            reason = f"Marking PVC {claim.name} as the volume of {member.name}."
             steps.append(Annotate.of(claim, reason, annotations={n.ABANDONED: ""}))
     return Plan.if_any(steps)

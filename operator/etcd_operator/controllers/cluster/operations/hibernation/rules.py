@@ -25,7 +25,7 @@ from etcd_operator.controllers.cluster.state.fence import describe_lifting, migr
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import Problem, list_names, sentences
 
-_FORCE_HINT = "To hibernate anyway, set spec.hibernation.force to true."
+_FORCE_HINT = "To hibernate anyway, set spec.hibernation.allowDisruption to true."
 #: The operations that restart members. No member restarts while the cluster has a fence.
 _OPERATIONS_STOPPED_BY_FENCE = (OperationName.CA_ROTATION, OperationName.DOWNGRADE, OperationName.RESTART)
 
@@ -72,7 +72,7 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
         return None
     if risk := _describe_data_risk(state):
         return _blocked(risk)
-    is_forced = state.observed.cluster.spec.hibernation.force
+    is_forced = state.observed.cluster.spec.hibernation.allow_disruption
     consumers = state.observed.consumers
     if not is_forced and consumers is not None and consumers.bindings:
         return _blocked(

@@ -37,8 +37,8 @@ from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import sentences
 
 _SKIP_ADVICE = (
-    "Changes to the storage settings apply only after the recovery. To finish without the bump, set "
-    "spec.recovery.skipRevisionBump to true and restart all kube-apiservers."
+    "Changes to spec.storage apply only after the recovery. To finish without the bump, set "
+    "spec.recovery.allowRevisionDecrease to true and restart all kube-apiservers."
 )
 
 
@@ -60,7 +60,7 @@ def begin_bump(state: ClusterState, recovery: Recovery) -> Plan:
 def bump_revision(state: ClusterState, recovery: Recovery) -> Plan:
     """Copy the member's data with a higher revision, then switch the member to the copy."""
     applied = state.applied
-    if state.observed.cluster.spec.recovery.skip_revision_bump:
+    if state.observed.cluster.spec.recovery.allow_revision_decrease:
         return _finish(applied, replace(recovery, directory_id="", revision_bump=0))
     reason = "The members stay stopped until the revision is bumped."
     if steps := (*correct_config_map(state, reason), *correct_stateful_set(state, reason)):
@@ -98,7 +98,7 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
     if pod.is_terminating:
         return Plan(waiting=f"{_describe_stage(recovery)} {describe_stopping_pod(state, pod)}")
     if task_of(pod, Purpose.RECOVERY) != recovery.directory_id:
-        return Plan.of(Delete.of(pod, "The pod has completed its stage of the recovery."))
+        return Plan.of(Delete.of(pod, "The pod has completed its stage of the recovery.", is_silent=True))
     if isinstance(status := helper_status(pod), Succeeded):
         switched = _cluster_after_bump(state, recovery, Origin.of_result(status.result))
         return record_applied_state(switched, f"Switching {recovery.member} to the data with the higher revision.")

@@ -99,10 +99,8 @@ def recovery_rejection_reason(state: ClusterState) -> str | None:
         metadata = state.observed.cluster.metadata
         command = f"kubectl etcd recover-quorum {metadata.name} -n {metadata.namespace} --member {source}"
         return (
-            f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. The ID "
-            "changes with each loss, and when the operator restarts. It also changes when a request expires, is "
-            f"withdrawn, or finds the cluster paused. If this loss is permanent, run '{command}', or set "
-            f"{CONFIRM_FIELD} to {loss.id}."
+            f"No recovery starts, because {CONFIRM_FIELD} is not the current value of status.quorumLost.id. "
+            f"If this loss is permanent, run '{command}', or set {CONFIRM_FIELD} to {loss.id}."
         )
     if state.membership.quorum is Quorum.UNKNOWN and not describe_recovery_delay(state):
         return "The quorum loss is not confirmed. Some members are unreachable and may still serve clients."
@@ -153,7 +151,7 @@ def _admission_checks(state: ClusterState, recovery: Recovery) -> list[Check]:
         return []
     applied, image = state.applied, state.observed.agent_image
     pods = [recovery_pod(applied, recovery, image)]
-    if not state.observed.cluster.spec.recovery.skip_revision_bump:
+    if not state.observed.cluster.spec.recovery.allow_revision_decrease:
         pods.append(bump_pod(applied, replace(recovery, directory_id=state.observed.fresh_id), image))
     if is_comparing(state, recovery):
         pods.append(recovery_log_pod(applied, recovery, source.name, image))
@@ -293,7 +291,7 @@ def _is_current_recovery_pod(pod: Pod, name: str, recovery: Recovery) -> bool:
 def _delete_recovery_pods(pods: list[Pod]) -> tuple[Step, ...]:
     """Delete the recovery pods among `pods`. The StatefulSet controller deletes member pods."""
     return tuple(
-        Delete.of(pod, "The recovery no longer needs the pod.")
+        Delete.of(pod, "The recovery no longer needs the pod.", is_silent=True)
         for pod in pods
         if task_of(pod, Purpose.RECOVERY) and not pod.is_terminating
     )

@@ -21,11 +21,17 @@ from etcd_operator.controllers.cluster.operations.membership.data_loss import (
 from etcd_operator.controllers.cluster.resources.records import Recovery
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import is_running
-from etcd_operator.controllers.cluster.state.members import MemberState, Quorum, is_termination_overdue
+from etcd_operator.controllers.cluster.state.failures import describe_first_problem
+from etcd_operator.controllers.cluster.state.members import (
+    IMPORTED_CLAIM_ADVICE,
+    MemberState,
+    Quorum,
+    has_claim_of_other_member,
+    is_termination_overdue,
+)
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.records.cluster import volume_records
 from etcd_operator.core.confirmation import earliest_confirmation, is_issued_for, new_confirmation_id
-from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.etcd.model import MemberReport
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import sentences
@@ -42,7 +48,6 @@ MEMBER_START_TIMEOUT = timedelta(seconds=60)
 REQUEST_TIMEOUT = timedelta(minutes=10)
 #: How often a cluster that awaits a request is read live. The request's time limit counts from the last such read.
 LIVE_READ_INTERVAL = timedelta(minutes=1)
-_NO_QUORUM_WITHOUT_DATA = "Too few members have usable data to form a quorum."
 _UNUSABLE_DATA_REASONS = (*DATA_LOSS_REASONS, Reason.FOREIGN_DATA)
 _REPAIRABLE_REASONS = (
     Reason.OUT_OF_MEMORY,
@@ -207,18 +212,30 @@ def quorum_loss_status(state: ClusterState, *, lost: bool) -> QuorumLost | None:
 
 
 def quorum_loss_advice(state: ClusterState) -> str | None:
-    """Return the user's options after a quorum loss and their cost, or `None` if none is known."""
+    """Return the user's next step after a quorum loss and its cost, or `None` if none is known."""
     voters = state.membership.voters
+    problem = describe_first_problem(state.membership.unhealthy)
     if state.applied.in_memory:
-        return None
+        return problem
     full = [voter for voter in voters if voter.is_disk_full and not deleted_claim(state, voter)]
     intact = {voter.name for voter in (*full, *survivors(state))}
     if full and len(intact) >= state.membership.quorum_size:
-        return "The quorum returns with all data when the full volumes have been expanded."
-    returning = [voter.name for voter in voters if _is_expected_back(state, voter)]
-    if returning and len({*returning, *intact}) >= state.membership.quorum_size:
-        return f"The quorum returns without a recovery when these members rejoin: {', '.join(returning)}."
-    return sentences(_repair_advice(state), _last_resort_advice(state)) or None
+        return "Raise spec.storage.size. The quorum returns with all data when the volumes have been expanded."
+    returning = [voter for voter in voters if _is_expected_back(state, voter)]
+    if returning and len(intact.union(voter.name for voter in returning)) >= state.membership.quorum_size:
+        outlook = f"The quorum returns without a recovery when these members rejoin: {_names(returning)}."
+        return sentences(describe_first_problem(returning), outlook)
+    if any(_may_be_imported(state, voter) for voter in voters):
+        return sentences(IMPORTED_CLAIM_ADVICE, _last_resort_advice(state))
+    if repair := _repair_advice(state):
+        return sentences(repair, _last_resort_advice(state))
+    last_resort = _last_resort_advice(state)
+    return problem if last_resort is None else last_resort
+
+
+def _may_be_imported(state: ClusterState, voter: MemberState) -> bool:
+    seems_empty = voter.list_entry is None and voter.has_problem(Reason.DATA_MISSING)
+    return seems_empty and has_claim_of_other_member(state.observed, state.applied, voter.name)
 
 
 def _is_expected_back(state: ClusterState, voter: MemberState) -> bool:
@@ -234,8 +251,11 @@ def _is_expected_back(state: ClusterState, voter: MemberState) -> bool:
 
 
 def _repair_advice(state: ClusterState) -> str | None:
-    names = [voter.name for voter in _voters_with_unknown_data(state) if voter.has_problem(Reason.VOLUME_FAILED)]
-    return f"First repair the volume of {' and '.join(names)}, which may have the latest writes." if names else None
+    failed = [voter for voter in _voters_with_unknown_data(state) if voter.has_problem(Reason.VOLUME_FAILED)]
+    if not failed:
+        return None
+    names = " and ".join(voter.name for voter in failed)
+    return f"First repair the volume of {names}, which may have the latest writes."
 
 
 def _last_resort_advice(state: ClusterState) -> str | None:
@@ -247,19 +267,19 @@ def _last_resort_advice(state: ClusterState) -> str | None:
     remaining = [voter for voter in voters if not missing_data_reason(state, voter)]
     is_ruled_out = state.membership.voter_count - (len(voters) - len(remaining)) < state.membership.quorum_size
     if best := max(survivors(state), key=_raft_index, default=None):
-        return f"{_survivor_advice(state, best, is_quorum_ruled_out=is_ruled_out)} {FIRST_BACKUP_WARNING}"
+        return _survivor_advice(state, best, is_quorum_ruled_out=is_ruled_out)
     if at_risk := describe_data_at_risk(state):
         return at_risk
     if voters and not remaining:
         return (
-            "No member finds usable data. Check that the original volumes are attached, and that their disks are "
-            f"mounted and healthy. If the data is lost, run {_restore_command(state)}."
+            "Check that the original volumes are attached and mounted. "
+            f"If the data is lost, run {_restore_command(state)}."
         )
     # Between two crashes, a member's error is not proof. It is still no reason to expect data on its volume.
     records = volume_records(state.observed)
     silent = [voter for voter in remaining if voter.name in records and not voter.has_problem(*_UNUSABLE_DATA_REASONS)]
     if silent and is_ruled_out:
-        return f"{_silent_members_advice(state, silent)} {FIRST_BACKUP_WARNING}"
+        return _silent_members_advice(state, silent)
     if len(remaining) < len(voters) and len(silent) >= state.membership.quorum_size:
         return (
             f"The quorum can return without a recovery if these members still have their data: {_names(silent)}. "
@@ -271,7 +291,8 @@ def _last_resort_advice(state: ClusterState) -> str | None:
 def _survivor_advice(state: ClusterState, best: MemberState, *, is_quorum_ruled_out: bool) -> str:
     """Advise a recovery from a member that responds. Without proof of the loss, it does not suggest acceptDataLoss."""
     if best.name == requested_source(state):
-        return describe_expected_loss(state, best.name)
+        # A rejection of the request describes the loss itself.
+        return "" if recovery_source_problem(state, best.name) else describe_expected_loss(state, best.name)
     if not is_quorum_ruled_out:
         command = _recover_command(state, best, accepted=False)
         return f"If the failed members are permanently lost, run {command}. {describe_expected_loss(state, best.name)}"
@@ -280,7 +301,7 @@ def _survivor_advice(state: ClusterState, best: MemberState, *, is_quorum_ruled_
     accepted = is_newest and bool(_voters_that_need_consent(state))
     command = _recover_command(state, best, accepted=accepted)
     loss = describe_expected_loss(state, best.name, accepted=accepted)
-    return f"{_NO_QUORUM_WITHOUT_DATA} If the other volumes cannot be repaired, run {command}. {loss}"
+    return f"If their volumes cannot be repaired, run {command}. {loss}"
 
 
 def _silent_members_advice(state: ClusterState, silent: Sequence[MemberState]) -> str:
@@ -292,17 +313,14 @@ def _silent_members_advice(state: ClusterState, silent: Sequence[MemberState]) -
     command = _recover_command(state, source or silent[0], accepted=True)
     if source is None:
         return (
-            f"{_NO_QUORUM_WITHOUT_DATA} Only {_names(silent)} may have it. First repair {silent[0].name}, or wait "
-            f"until it has started. Then run {command}, which may lose an unknown number of writes. If no member's "
-            f"data returns, run {_restore_command(state)}."
+            f"Only {_names(silent)} may have data. First repair {silent[0].name} or wait until it has started, then "
+            f"run {command}, which may lose an unknown number of writes. If no data returns, run "
+            f"{_restore_command(state)}."
         )
-    unknown = f"It is unknown whether {source.name} has all acknowledged writes."
+    loss = f"Writes that did not reach {source.name} will be lost."
     if len(silent) > 1:
-        unknown = f"It is unknown which of {_names(silent)} has the newest data, and you can name any of them."
-    return (
-        f"{_NO_QUORUM_WITHOUT_DATA} A member that restarted does not respond without a quorum. {unknown} If the other "
-        f"volumes cannot be repaired, run {command}. The recovery loses writes that did not reach the named member."
-    )
+        loss += f" It is unknown which of {_names(silent)} has the newest data, and you can name any of them."
+    return f"If their volumes cannot be repaired, run {command}. {loss}"
 
 
 def _has_opened_data(member: MemberState) -> bool:
@@ -384,10 +402,9 @@ def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
     accept = f"or {describe_acceptance(state)}"
     source_report = member.report
     if source_report is None:
-        cause = member.unhealthy_message
         return (
-            f"The revision of {member.name} is unknown. {cause} Wait until it responds, {accept}. A member that "
-            "restarted without a quorum does not respond until the quorum returns."
+            f"The revision of {member.name} is unknown, because it does not respond. A member that has restarted "
+            f"responds only with a quorum. Repair the members, {accept}."
         )
     best = max(_responding_voters(state), key=_raft_index)
     report = best.report
@@ -403,8 +420,8 @@ def _newer_data_problem(state: ClusterState, member: MemberState) -> str | None:
         return f"Member {best.name} has newer data ({lost}). {advice}, {accept} to discard the newer data."
     if other := next(iter(_voters_that_need_consent(state)), None):
         return (
-            f"Member {other.name} may have newer data but does not respond. {other.unhealthy_message} Repair it, "
-            f"{accept}. {describe_expected_loss(state, member.name, accepted=True)}"
+            f"Member {other.name} may have newer data but does not respond. Repair it, {accept}. "
+            f"{describe_expected_loss(state, member.name, accepted=True)}"
         )
     return None
 

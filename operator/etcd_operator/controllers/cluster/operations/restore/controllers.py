@@ -33,7 +33,11 @@ def _members_stopped_at(state: ClusterState) -> datetime | None:
         return None if restored.migration_fences else datetime.fromisoformat(restored.since)
     if recovery and recovery.phase == "Switching":
         return datetime.fromisoformat(state.applied.recorded_at)
-    if recovery and recovery.phase == "BumpingRevision" and state.observed.cluster.spec.recovery.skip_revision_bump:
+    if (
+        recovery
+        and recovery.phase == "BumpingRevision"
+        and state.observed.cluster.spec.recovery.allow_revision_decrease
+    ):
         return datetime.fromisoformat(recovery.quorum_lost_at)
     return None
 

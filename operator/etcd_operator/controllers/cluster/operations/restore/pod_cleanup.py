@@ -15,6 +15,8 @@ from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import has_failed
 from etcd_operator.core.kube.views import Pod
 
+_DONE = "The staging pod is no longer needed."
+
 
 def clean_up_staging_pods(state: ClusterState) -> Plan | None:
     """Delete staging and relay pods that are obsolete, failed or on the wrong node, so that they block nothing."""
@@ -24,7 +26,7 @@ def clean_up_staging_pods(state: ClusterState) -> Plan | None:
             continue
         reason, force = _deletion_reason(state, pod)
         if reason and (force or not pod.is_terminating):
-            steps.append(Delete.of(pod, reason, grace_seconds=0 if force else None))
+            steps.append(Delete.of(pod, reason, grace_seconds=0 if force else None, is_silent=reason == _DONE))
     return Plan.if_any(steps)
 
 
@@ -32,7 +34,7 @@ def _deletion_reason(state: ClusterState, pod: Pod) -> tuple[str | None, bool]:
     """Return why a staging pod must be deleted (`None` to keep it), and whether to force the deletion."""
     applied, restore = state.applied, state.applied.restore
     if restore is None or restore.phase != "Staging" or applied.is_recovering:
-        return "The staging pod is no longer needed.", False
+        return _DONE, False
     member = next((name for name in restore.members if applied.names.staging_pod(name) == pod.name), "")
     claim = state.observed.claim_of(member)
     node_unavailable = state.observed.placement_of(member).pod_node_state in UNAVAILABLE_NODE_STATES

@@ -2,7 +2,13 @@
 
 from datetime import datetime, timedelta
 
-from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID, RESTORE_ABANDONED, RestorePhase, RestoreProgress
+from etcd_operator.api.cluster.restore import (
+    BOOTSTRAP_REQUEST_ID,
+    RESTORE_ABANDONED,
+    RestorePhase,
+    RestoreProgress,
+    RestoreRequest,
+)
 from etcd_operator.api.restore import RestoreSource, restore_name_of
 from etcd_operator.controllers.cluster.operations.common.shutdown import pods_using_member_volumes, shutdown_blocker
 from etcd_operator.controllers.cluster.operations.gates import Need, check_need
@@ -32,6 +38,7 @@ from etcd_operator.controllers.cluster.operations.restore.volumes import (
 from etcd_operator.controllers.cluster.resources.records import LastRestore, PendingRestore
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
+from etcd_operator.controllers.cluster.state.failures import describe_failures
 from etcd_operator.controllers.cluster.state.fence import migration_fences
 from etcd_operator.controllers.cluster.state.members import Quorum
 from etcd_operator.controllers.cluster.state.served_data import describe_refused_empty_start
@@ -175,19 +182,10 @@ def _progress_without_backup(state: ClusterState) -> RestoreProgress:
 
 def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
     applied, request = state.applied, requested_restore(state)
-    restored = applied.restored
-    if request is None and applied.awaits_backup:
-        return _progress_without_backup(state)
-    if request is None and is_bootstrap_backup_skipped(state):
-        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
     if request is None:
-        return _progress_after_cutover(state, restored) if restored else None
+        return _progress_without_request(state)
     if request.id in applied.restore_history:
-        if restored and restored.id == request.id:
-            return _progress_after_cutover(state, restored)
-        message = "This request was completed earlier and is not repeated."
-        done = _build_progress(state, request.id, "Completed", message)
-        return done.model_copy(update={"rollback": bool(request.before_restore) or None})
+        return _progress_of_past_request(state, request)
     if ended := consent_problem(state, request):
         failed = _build_progress(state, request.id, "Failed", sentences(ended.message, _UNCHANGED_MESSAGE))
         return failed.model_copy(update={"reason": ended.reason})
@@ -195,22 +193,44 @@ def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
         failed = _build_progress(state, request.id, "Failed", ABANDONED_MESSAGE)
         return failed.model_copy(update={"reason": RESTORE_ABANDONED})
     if cause := restore_refusal_message(state):
-        effect = _UNCHANGED_MESSAGE if applied.bootstrapped else "The cluster is not created until this is corrected."
-        if applied.restore and applied.restore.error_code == ErrorCode.BACKUP_DAMAGED and request.location:
-            effect += " Restore another backup."
-        failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
-        if applied.restore is None and is_refused_as_abandoned(state, request):
-            return failed.model_copy(update={"reason": RESTORE_ABANDONED})
-        if applied.restore and applied.restore.error_code and request.location:
-            details = {"reason": applied.restore.error_code, "backup": request.location.stored_name, "error": cause}
-            return failed.model_copy(update=details)
-        return failed
+        return _progress_of_refusal(state, request, cause)
     if applied.restore is None or applied.restore.id != request.id:
         message = f"Waiting for EtcdCluster {applied.names.name} to start the request. Its status shows any delay."
         if blocker := check_need(state, Need.NOT_PAUSED) or check_need(state, Need.RUNNING):
             message = f"Waiting for EtcdCluster {applied.names.name}. {blocker.message}"
         return _build_progress(state, request.id, "Staging", message)
     return _progress_before_cutover(state, applied.restore)
+
+
+def _progress_without_request(state: ClusterState) -> RestoreProgress | None:
+    if state.applied.awaits_backup:
+        return _progress_without_backup(state)
+    if is_bootstrap_backup_skipped(state):
+        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
+    restored = state.applied.restored
+    return _progress_after_cutover(state, restored) if restored else None
+
+
+def _progress_of_past_request(state: ClusterState, request: RestoreRequest) -> RestoreProgress:
+    restored = state.applied.restored
+    if restored and restored.id == request.id:
+        return _progress_after_cutover(state, restored)
+    done = _build_progress(state, request.id, "Completed", "This request was completed earlier and is not repeated.")
+    return done.model_copy(update={"rollback": bool(request.before_restore) or None})
+
+
+def _progress_of_refusal(state: ClusterState, request: RestoreRequest, cause: str) -> RestoreProgress:
+    applied = state.applied
+    effect = _UNCHANGED_MESSAGE if applied.bootstrapped else "The cluster is not created until this is corrected."
+    if applied.restore and applied.restore.error_code == ErrorCode.BACKUP_DAMAGED and request.location:
+        effect += " Restore another backup."
+    failed = _build_progress(state, request.id, "Failed", sentences(cause, effect))
+    if applied.restore is None and is_refused_as_abandoned(state, request):
+        return failed.model_copy(update={"reason": RESTORE_ABANDONED})
+    if applied.restore and applied.restore.error_code and request.location:
+        details = {"reason": applied.restore.error_code, "backup": request.location.stored_name, "error": cause}
+        return failed.model_copy(update=details)
+    return failed
 
 
 def reported_history(state: ClusterState, current: RestoreProgress | None) -> tuple[str, ...] | None:
@@ -296,16 +316,17 @@ def _describe_second_outage(state: ClusterState) -> str | None:
 
 def _starting_message(state: ClusterState, restored: LastRestore) -> str:
     members = state.membership
+    failures = describe_failures(members.unhealthy)
     if delay := cutover_delay_message(state):
         return delay
     if denial := denied_read(state):
         return f"The restored data is not verified yet. {denial.message}"
     if members.quorum is Quorum.HEALTHY and members.unhealthy and not _is_within_grace_period(state):
-        return f"The restored data is in use. It is verified when all members are healthy. {members.unhealthy_message}"
+        return f"The restored data is in use. It is verified when all members are healthy. {failures}"
     if members.quorum is Quorum.HEALTHY or state.applied.stopped_for_restore or _is_within_grace_period(state):
         return f"The members are starting with {_describe_data(restored)}. The operator then verifies it."
     return (
-        f"The restored cluster has no quorum. {members.unhealthy_message} {_describe_remedies(state)} "
+        f"The restored cluster has no quorum. {failures} {_describe_remedies(state)} "
         "To continue from one member, set spec.recovery.forceFrom and spec.recovery.confirm."
     )
 

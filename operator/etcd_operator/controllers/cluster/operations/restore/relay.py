@@ -49,7 +49,7 @@ def clean_up_relay(state: ClusterState) -> tuple[Step, ...]:
     reason = _deletion_reason(state, pod) if pod else None
     if pod is None or not reason or pod.metadata.get("deletionGracePeriodSeconds") == 0:
         return ()
-    return (Delete.of(pod, reason, grace_seconds=0),)
+    return (Delete.of(pod, reason, grace_seconds=0, is_silent=True),)
 
 
 def _deletion_reason(state: ClusterState, pod: Pod) -> str | None:

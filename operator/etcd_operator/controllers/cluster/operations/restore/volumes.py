@@ -100,7 +100,7 @@ def staging_volume_of(state: ClusterState, restore: PendingRestore, member: str)
     names, objects = state.applied.names, state.observed.objects
     claim, pod = objects.claims.get(names.claim(member)), objects.other_pods.get(names.staging_pod(member))
     if claim is not None and claim.is_terminating:
-        problem = f"Claim {claim.name} was deleted. A new one follows when pod {member} ends, which erases its data."
+        problem = f"PVC {claim.name} was deleted. A new one follows when pod {member} ends, which erases its data."
         return StagingVolume(member=member, claim=None, pod=pod, problem=problem)
     if claim is None or not claim.is_bound:
         return StagingVolume(member=member, claim=None, pod=pod, problem="The volume is not available yet.")

@@ -36,7 +36,7 @@ def check_new_image(state: ClusterState) -> Plan | None:
     name = wanted["metadata"]["name"] if wanted else None
     pods = state.observed.objects.other_pods
     steps: list[Step] = [
-        Delete.of(other, "The check of the image is no longer needed.")
+        Delete.of(other, "The check of the image is no longer needed.", is_silent=True)
         for other in pods.values()
         if task_of(other, Purpose.IMAGE_CHECK) and other.name != name and not other.is_terminating
     ]

@@ -216,7 +216,7 @@ def update_member_config(applied: AppliedCluster, member: MemberState, reason: s
     """
     pod = member.pod.uid if member.pod else ""
     member_record = replace(applied.member_record(member.name), template_hash=applied.target_hash, outdated_pod=pod)
-    return record_applied_state(applied.with_member_records({member.name: member_record}), reason)
+    return record_applied_state(applied.with_member_records({member.name: member_record}), reason, is_silent=True)
 
 
 def describe_restart_cause(state: ClusterState) -> str:

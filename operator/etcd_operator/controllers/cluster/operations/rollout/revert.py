@@ -60,7 +60,7 @@ def reverted_rollout(state: ClusterState) -> Problem | None:
     if reverted is None:
         return None
     return Problem(
-        reason=Reason.ROLLOUT_REVERTED,
-        message=f"The rollout is stopped, and the member uses the last working pod template. {reverted.cause}. "
+        reason=Reason.RESTART_REVERTED,
+        message=f"The rolling restart is stopped, and the member uses the last working pod template. {reverted.cause}. "
         f"Correct the spec, or remove the cause and set the annotation {RESTART} to a new value.",
     )

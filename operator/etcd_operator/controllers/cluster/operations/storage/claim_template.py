@@ -57,7 +57,7 @@ def check_new_volumes(state: ClusterState) -> Plan | None:
     if pod.is_terminating:
         return None
     if not is_needed or pod is not volume_check_pod(state):
-        return Plan.of(Delete.of(pod, "The check of the volume is no longer needed."))
+        return Plan.of(Delete.of(pod, "The check of the volume is no longer needed.", is_silent=True))
     if has_failed(pod) and is_retry_due(pod, state.observed.at):
         return Plan.of(Delete.of(pod, "The check of the volume failed, and will be repeated."))
     return None

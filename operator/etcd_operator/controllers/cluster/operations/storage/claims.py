@@ -72,7 +72,7 @@ def _record_volume(state: ClusterState, member: MemberState, deferred_keys: set[
     )
     if up_to_date and labels.items() <= claim.labels.items():
         return None
-    reason = f"Member {member.name} uses this volume."
+    reason = f"Marking PVC {claim.name} as the volume of {member.name}."
     if not replacement_cause(state, member.name):  # Old data would keep the volume from being replaced.
         wanted |= retain_previous_directory(claim_annotations, wanted[n.DIRECTORY_ID_ANNOTATION], state.observed.at)
     return Annotate.of(claim, reason, annotations=wanted, labels=labels)

@@ -120,7 +120,7 @@ def _volume_check_problem(state: ClusterState) -> str | None:
     return sentences(
         f"No member is replaced, because pod {pod.name} has not got a volume of {volume}.",
         cause,
-        f"Run 'kubectl describe pvc {pod.name}-data', and correct spec.storage. The check needs one more claim than "
+        f"Run 'kubectl describe pvc {pod.name}-data', and correct spec.storage. The check needs one more PVC than "
         f"the members. To skip it, set the annotation {ALLOW_UNCHECKED_REPLACEMENT} to true.",
     )
 
@@ -133,7 +133,7 @@ def _replacement_problem(state: ClusterState, member: MemberState) -> str | None
     if cannot_retain(state, member.name):
         return (
             f"{prefix}, because spec.storage.deletionPolicy is Retain and the operator cannot read its "
-            f"PersistentVolume. {cause} Set the policy to Delete, or retain the volume and delete the claim yourself."
+            f"PersistentVolume. {cause} Set the policy to Delete, or retain the volume and delete the PVC yourself."
         )
     if may_give_up_volume(state, member.name, member.member_id):
         return None
@@ -145,7 +145,7 @@ def _replacement_problem(state: ClusterState, member: MemberState) -> str | None
         )
     if member.name in requested_claims(state):
         return (
-            f"{prefix}, because its content is unknown. Set spec.storage.deletionPolicy to Retain, or delete the claim."
+            f"{prefix}, because its content is unknown. Set spec.storage.deletionPolicy to Retain, or delete the PVC."
         )
     return None
 
@@ -157,7 +157,7 @@ def _full_volume_problem(state: ClusterState) -> str | None:
         if full.is_disk_full and member in small_claims(state) and state.membership.quorum is Quorum.LOST:
             return (
                 f"The full volume of {member} cannot be expanded, and it cannot be replaced without a quorum. Keep the "
-                "claims. Enable allowVolumeExpansion in the StorageClass if the driver supports it, or enlarge the "
+                "PVCs. Enable allowVolumeExpansion in the StorageClass if the driver supports it, or enlarge the "
                 "volumes in the storage system."
             )
         if not full.is_disk_full or full.list_entry is None or unexpired_directories(state, member):
@@ -167,7 +167,7 @@ def _full_volume_problem(state: ClusterState) -> str | None:
             return (
                 f"PersistentVolumeClaim {claim} is full and cannot be expanded to {desired_size(state)}. It is not "
                 f"replaced, because it may hold more than the data of {member}. If you do not need the data, delete "
-                f"the claim and then Pod {member}."
+                f"the PVC and then Pod {member}."
             )
     return None
 

@@ -87,9 +87,9 @@ def delete_unprovisioned_claims(state: ClusterState) -> Plan | None:
     steps: list[Step] = []
     for member, claim in unprovisioned_claims(state).items():
         wanted = describe_volume(wanted_storage(state.observed))
-        steps.append(Delete.of(claim, f"The claim has no volume, and the spec now asks for {wanted}."))
+        steps.append(Delete.of(claim, f"The PVC has no volume, and the spec now asks for {wanted}."))
         if (pod := state.observed.objects.pods.get(member)) and not pod.is_terminating:
-            steps.append(Delete.of(pod, "Its claim is being recreated."))
+            steps.append(Delete.of(pod, "Its PVC is being recreated."))
     return Plan.if_any(steps)
 
 

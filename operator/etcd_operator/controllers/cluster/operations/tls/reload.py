@@ -48,7 +48,7 @@ def refresh_certificates(state: ClusterState) -> Plan | None:
     applied, issued_at = state.applied, _last_issued_at(state)
     fingerprint = ".".join(digest(secret.raw["data"])[:8] for secret in _mounted_secrets(state) if secret is not None)
     fingerprint += ".again" if state.observed.at - issued_at > SECRET_PROPAGATION_DELAY else ""
-    reason = "The pod's certificates or CA bundle have changed."
+    reason = "Reloading the members' certificates."
     return Plan.if_any(
         Annotate.of(pod, reason, annotations={n.CERTIFICATES_REFRESHED: fingerprint})
         for member in state.membership.members

@@ -17,6 +17,7 @@ from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import pod_disruption_budget, stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.failures import describe_failures
 from etcd_operator.controllers.cluster.state.observation import ObjectsByName
 from etcd_operator.controllers.cluster.state.ownership import is_copy
 from etcd_operator.controllers.cluster.state.preflight import Scope
@@ -139,7 +140,7 @@ def restore_selector_labels(state: ClusterState) -> Plan | None:
         return None
     wanted = n.selector_labels(names.name)
     return Plan.if_any(
-        Annotate.of(pod, "The pod lacks the selector labels of its StatefulSet.", labels=wanted)
+        Annotate.of(pod, f"Restoring the selector labels of pod {pod.name}.", labels=wanted)
         for pod in state.observed.objects.pods.values()
         if not pod.is_terminating and not wanted.items() <= pod.labels.items()
     )
@@ -224,7 +225,7 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
     `initial-cluster-state: new` until the kubelet's next sync, about a minute later. Newer pods are annotated too,
     because comparing timestamps would depend on synchronized clocks.
     """
-    reason = "The pod must load the configuration file with the bootstrap guard."
+    reason = "Configuring the members so that they do not start without their data."
     steps = []
     for member in state.membership.members:
         marker = state.applied.bootstrap_guard_marker(member.name)
@@ -251,7 +252,7 @@ def isolate_foreign_members(state: ClusterState) -> Plan | None:
             continue
         serving = "false" if member.foreign else "true"
         if member.pod.labels.get(n.SERVING_LABEL) != serving:
-            reason = member.unhealthy_message if member.foreign else "The member serves this cluster's data."
+            reason = member.unhealthy_message if member.foreign else f"Adding {member.name} to the client Service."
             steps.append(Annotate.of(member.pod, reason, labels={n.SERVING_LABEL: serving}))
     return Plan.if_any(steps)
 
@@ -294,12 +295,7 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
 
 
 def wait_for_members(state: ClusterState) -> Plan | None:
-    unhealthy = state.membership.unhealthy
-    if not unhealthy:
-        return None
-    return Plan(
-        waiting=f"Waiting for {', '.join(member.name for member in unhealthy)}. {state.membership.unhealthy_message}"
-    )
+    return Plan.wait_if(describe_failures(state.membership.unhealthy))
 
 
 def desired_max_unavailable(state: ClusterState) -> int:

@@ -224,15 +224,12 @@ def _with_rollout_target(observed: Observation, applied: AppliedCluster) -> Appl
     restart = _restart_annotation(observed) or applied.restart
     if must_finish_upgrade(observed, applied, next_spec):
         next_spec = newest_assigned_spec(applied)
-    index, applied = applied.log_index, replace(applied, log_index=0)
+    index = applied.log_index
+    applied = replace(applied, log_index=0)
     is_requested = applied_spec_json(next_spec) != applied_spec_json(applied.spec) or restart != applied.restart
     if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(applied)):
         return applied
-    if (
-        find_spec_problems(next_spec)
-        or downgrade_problem(applied.spec.version, next_spec)
-        or compaction_problems(observed)
-    ):
+    if _is_invalid_target(observed, applied, next_spec):
         return replace(applied, target_hash="")
     rendering = render(applied, next_spec)
     target = hash_rendering(rendering, restart)
@@ -241,45 +238,70 @@ def _with_rollout_target(observed: Observation, applied: AppliedCluster) -> Appl
         return replace(applied, target_hash="", reverted=reverted)
     if quota_problems(observed, applied.spec):
         return _without_low_quota(observed, applied)
-    is_in_progress = any(applied.hash_of(member) == target for member in applied.members)
-    if not is_in_progress and upgrade_problem(observed, applied.spec, next_spec):
+    if not _has_begun(applied, target) and upgrade_problem(observed, applied.spec, next_spec):
         return replace(applied, target_hash="")
     is_older = is_downgrade(applied.spec.version, next_spec.version)
     if is_older and not can_target_older_version(observed, applied, next_spec.version):
         return applied
-    log_version = log_version_after(applied, next_spec.version)
-    needs_snapshots = needs_snapshot_restart(applied, next_spec)
-    if needs_snapshots:
-        rendering = render(applied, with_frequent_snapshots(applied.spec))
-        target = hash_rendering(rendering, f"{restart}, before {next_spec.version}")
-        has_started = any(applied.hash_of(member) == target for member in applied.members)
-        if not has_started and not is_storage_version_current(observed, applied):
-            return applied
-        next_spec, restart, log_version = with_frequent_snapshots(applied.spec), applied.restart, ""
+    if needs_snapshot_restart(applied, next_spec):
+        return _with_snapshot_restart(observed, applied, f"{restart}, before {next_spec.version}", index)
     applied = replace(applied, renderings={**applied.renderings, target: rendering})
-    all_updated = all(
-        applied.hash_of(member) == target and _is_current(observed, applied, member) for member in applied.members
-    )
-    if all_updated and needs_snapshots and not has_saved_snapshots(observed, applied, index):
+    if _have_all_restarted(observed, applied, target):
+        log_version = log_version_after(applied, next_spec.version)
+        return _with_completed_restart(observed, replace(applied, restart=restart), next_spec, target, log_version)
+    return _with_target(observed, applied, next_spec, target)
+
+
+def _is_invalid_target(observed: Observation, applied: AppliedCluster, spec: EtcdClusterSpec) -> bool:
+    problem = find_spec_problems(spec) or downgrade_problem(applied.spec.version, spec) or compaction_problems(observed)
+    return bool(problem)
+
+
+def _has_begun(applied: AppliedCluster, target: str) -> bool:
+    return any(applied.hash_of(member) == target for member in applied.members)
+
+
+def _have_all_restarted(observed: Observation, applied: AppliedCluster, target: str) -> bool:
+    return all(applied.hash_of(name) == target and _is_current(observed, applied, name) for name in applied.members)
+
+
+def _with_snapshot_restart(observed: Observation, applied: AppliedCluster, restart: str, index: int) -> AppliedCluster:
+    """Before an upgrade, restart the members on their current version until each has saved a Raft snapshot."""
+    spec = with_frequent_snapshots(applied.spec)
+    rendering = render(applied, spec)
+    target = hash_rendering(rendering, restart)
+    if not _has_begun(applied, target) and not is_storage_version_current(observed, applied):
+        return applied
+    applied = replace(applied, renderings={**applied.renderings, target: rendering})
+    if _have_all_restarted(observed, applied, target):
+        if has_saved_snapshots(observed, applied, index):
+            return _with_completed_restart(observed, applied, spec, target, log_version="")
         applied = replace(applied, log_index=index or snapshot_target_index(observed, applied))
-    elif all_updated:
-        updated_cluster = replace(
-            applied,
-            spec=next_spec,
-            applied_spec=applied_spec_json(next_spec),
-            template_hash=target,
-            target_hash=target,
-            restart=restart,
-            log_version=log_version,
-        )
-        # The restart that forces snapshots is complete. Start the upgrade to 3.7 at once, so that no other operation,
-        # such as a scale-up, runs between the two restarts.
-        if applied.log_version and not log_version:
-            return _with_rollout_target(observed, updated_cluster)
-        return updated_cluster
+    return _with_target(observed, applied, spec, target)
+
+
+def _with_completed_restart(
+    observed: Observation, applied: AppliedCluster, spec: EtcdClusterSpec, target: str, log_version: str
+) -> AppliedCluster:
+    updated = replace(
+        applied,
+        spec=spec,
+        applied_spec=applied_spec_json(spec),
+        template_hash=target,
+        target_hash=target,
+        log_version=log_version,
+    )
+    # The restart that forces snapshots is complete. Start the upgrade to 3.7 at once, so that no other operation,
+    # such as a scale-up, runs between the two restarts.
+    if applied.log_version and not log_version:
+        return _with_rollout_target(observed, updated)
+    return updated
+
+
+def _with_target(observed: Observation, applied: AppliedCluster, spec: EtcdClusterSpec, target: str) -> AppliedCluster:
     if target in observed.template_rejections:
         return _without_rejected_hash(applied, target)
-    applied = replace(applied, other_specs={**applied.other_specs, target: next_spec}, target_hash=target)
+    applied = replace(applied, other_specs={**applied.other_specs, target: spec}, target_hash=target)
     return _with_joiners_on_target(observed, applied) if applied.in_memory else applied
 
 

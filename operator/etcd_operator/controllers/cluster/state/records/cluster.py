@@ -245,7 +245,7 @@ def _removed_members_conflict(observed: Observation) -> str | None:
     return (
         "The cluster cannot start, because only the PersistentVolumeClaims of removed members exist: "
         f"{', '.join(sorted(ids))}. They contain outdated data of etcd cluster {', '.join(sorted(set(ids.values())))}. "
-        "Restore the claims of the current members. To start an empty cluster instead, delete the listed claims or "
+        "Restore the PVCs of the current members. To start an empty cluster instead, delete the listed PVCs or "
         "create the EtcdCluster with another name."
     )
 
@@ -254,7 +254,7 @@ def _memory_storage_conflict(cluster_ids: dict[str, str]) -> str:
     return (
         "The cluster cannot start with spec.storage.medium set to Memory, because an earlier EtcdCluster with this "
         f"name left data on volumes. {_describe_ids(cluster_ids)} Create the EtcdCluster with another name, or delete "
-        "the claims if you no longer need their data."
+        "the PVCs if you no longer need their data."
     )
 
 

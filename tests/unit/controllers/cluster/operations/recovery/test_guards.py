@@ -174,7 +174,7 @@ def test_revision_bump_does_not_begin(change: Change) -> None:
     deleted_claim=given.deleted_claim("a-2"),
     unreserved_directory=given.claim_record("a-2", old_data=None),
     record_not_stored=given.record("recovery", revision_bump=1),
-    skipped=given.spec(recovery=request("a-2") | {"skipRevisionBump": True}),
+    skipped=given.spec(recovery=request("a-2") | {"allowRevisionDecrease": True}),
 )
 def test_member_does_not_switch_to_the_bumped_copy(change: Change) -> None:
     base = (
@@ -209,7 +209,7 @@ def test_recovery_counts_as_active() -> None:
 
 
 def test_pods_of_the_recovery_are_checked_first() -> None:
-    base = REQUESTED + given.spec(recovery=request("a-2") | {"skipRevisionBump": True})
+    base = REQUESTED + given.spec(recovery=request("a-2") | {"allowRevisionDecrease": True})
     assert_causes(
         ACCEPTED, lambda state: (plan := begin_recovery(state)) and "--bump-revision" in str(plan.checks), base
     )
