@@ -1,6 +1,6 @@
 """Summarizes what is wrong with several members. `status.members` has the details of each."""
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.state.members import Membership, MemberState
@@ -35,19 +35,21 @@ _PHRASES: dict[str, str] = {
 }
 
 
-def summarize_failures(members: Sequence[MemberState]) -> str:
+def summarize_failures(members: Sequence[MemberState], without_volume: Container[str] = ()) -> str:
     """Group unhealthy members by cause, as part of a sentence: "a-0 and a-2 have no data; a-1 has crashed"."""
     names_by_phrase: dict[str, list[str]] = {}
     for member in members:
-        names_by_phrase.setdefault(_phrase(member), []).append(member.name)
+        phrase = "no volume" if member.name in without_volume else _phrase(member)
+        names_by_phrase.setdefault(phrase, []).append(member.name)
     return "; ".join(f"{_subject(names)} {phrase}" for phrase, names in names_by_phrase.items())
 
 
-def describe_failures(members: Sequence[MemberState]) -> str:
-    """Describe one unhealthy member, or summarize several and add the details of the first known problem."""
-    if len(members) <= 1:
-        return sentences(*(member.unhealthy_message for member in members))
-    return sentences(f"Several members are unhealthy: {summarize_failures(members)}.", describe_first_problem(members))
+def describe_failures(members: Sequence[MemberState], details: str = "") -> str:
+    """Summarize the members if there are several, and add the `details` of one. The default is the first problem."""
+    if not members:
+        return ""
+    summary = f"Several members are unhealthy: {summarize_failures(members)}." if len(members) > 1 else None
+    return sentences(summary, details or describe_first_problem(members) or members[0].unhealthy_message)
 
 
 def describe_first_problem(members: Sequence[MemberState]) -> str | None:

@@ -181,7 +181,8 @@ def _check_quorum_loss(state: ClusterState) -> ConditionState | None:
     if is_only_member_restarting(state):
         message = "The only member is restarting as planned. Requests fail until it is back."
         return _unavailable(Reason.QUORUM_LOST, message, members.start_delay)
-    message = f"Quorum lost: {summarize_failures(voters_that_broke_quorum(members))}."
+    without_volume = [voter.name for voter in members.voters if voter.claim is None and not state.applied.in_memory]
+    message = f"Quorum lost: {summarize_failures(voters_that_broke_quorum(members), without_volume)}."
     return _unavailable(Reason.QUORUM_LOST, message, quorum_loss_advice(state))
 
 

@@ -231,8 +231,7 @@ def _without_volatile_fields(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def _member_status(state: ClusterState, member: MemberState, reports: Reports, external: str | None) -> MemberStatus:
-    advice = (report.message for report in reports.about(member, ReportKind.MEMBER_ADVICE))
-    reason, message = member.unhealthy_reason, sentences(member.unhealthy_message, *advice)
+    reason, message = member.unhealthy_reason, sentences(member.unhealthy_message, reports.advice_for(member))
     for note in reports.about(member, ReportKind.MEMBER_STATE):
         reason, message = note.reason, note.message
     if state.applied.is_hibernated and member.pod is None:

@@ -137,9 +137,9 @@ def _healthy(state: ClusterState, reports: Reports) -> ConditionState:
 
 
 def _describe_unhealthy(reports: Reports, members: list[MemberState]) -> str:
-    """Describe the members. With several, the advice for each is only in status.members."""
-    advice = reports.about(members[0], ReportKind.MEMBER_ADVICE) if len(members) == 1 else []
-    return sentences(describe_failures(members), *(report.message for report in advice))
+    """Give the details of the member about which most is known. Those of the others are in status.members."""
+    first = max(members, key=lambda member: (member.lasting_problem is not None, bool(reports.advice_for(member))))
+    return describe_failures(members, sentences(first.unhealthy_message, reports.advice_for(first)))
 
 
 def _describe_shared_nodes(state: ClusterState) -> str | None:

@@ -4,6 +4,7 @@ from etcd_operator.controllers.cluster.operations.common.operation import Report
 from etcd_operator.controllers.cluster.operations.order import OPERATIONS
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState
+from etcd_operator.core.problem import sentences
 
 
 class Reports:
@@ -21,6 +22,9 @@ class Reports:
 
     def about(self, member: MemberState, kind: ReportKind) -> list[Report]:
         return [report for report in self._reports if report.kind is kind and report.member == member.name]
+
+    def advice_for(self, member: MemberState) -> str:
+        return sentences(*(report.message for report in self.about(member, ReportKind.MEMBER_ADVICE)))
 
     def by_field(self) -> dict[str, Report]:
         """Return the first report about each spec field that is not applied yet."""

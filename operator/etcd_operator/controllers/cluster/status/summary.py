@@ -77,8 +77,7 @@ def _describe_quorum_loss(state: ClusterState, message: str, progressing: Condit
     if progressing.reason == Reason.POD_STARTING:  # A requested recovery waits.
         return sentences(message, progressing.message)
     if state.applied.is_rolling_out and len(state.applied.members) == 1:
-        note = "A cluster with one member is unavailable during a restart. If it does not return, revert the change."
-        return sentences(message, note)
+        return sentences(message, "If the member does not return from its restart, revert the change.")
     return message
 
 
@@ -128,6 +127,8 @@ def _summarize_healthy(state: ClusterState, reports: Reports, progressing: Condi
     phase: ClusterPhase = "Creating" if previous.phase == "Creating" else "Updating"
     if previous.phase == "Resuming" and progressing.reason in (Reason.RECONCILING, Reason.RECONCILED):
         phase = "Resuming"  # The proxies become ready after the members.
+    if state.applied.is_restoring and progressing.reason == Reason.RECONCILING:
+        phase = "Restoring"
     # A Ready cluster stays Ready during routine work, such as renewing a certificate, unless its spec has changed.
     has_same_spec = previous.observed_generation == state.observed.cluster.metadata.generation
     was_ready = previous.is_settled and has_same_spec

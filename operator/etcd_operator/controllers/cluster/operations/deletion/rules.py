@@ -44,11 +44,11 @@ def sync_finalizer(state: ClusterState) -> Plan | None:
     if CLUSTER_FINALIZER not in finalizers:
         if not is_needed or not _has_adopted_objects(observed):
             return None
-        reason = "A deletion must wait for bindings and apply spec.storage.deletionPolicy."
+        reason = "Adding the finalizer, so that a deletion waits for bindings and applies the deletion policy."
         return Plan.of(*update_metadata(observed.cluster, finalizers={CLUSTER_FINALIZER: True}, reason=reason))
     if is_needed or observed.accepted_bindings is None or _in_use_config_map(observed):
         return None
-    reason = "A deletion needs no work from the operator."
+    reason = "Removing the finalizer, which is no longer needed."
     unwanted = {CLUSTER_FINALIZER: False, FOREGROUND_FINALIZER: False}
     return Plan.of(*update_metadata(observed.cluster, finalizers=unwanted, reason=reason))
 
@@ -77,7 +77,7 @@ def protect_objects(state: ClusterState) -> Plan | None:
     if in_use.is_terminating:
         return None
     second = {"apiVersion": "v1", "kind": "ConfigMap", "name": in_use.name, "uid": in_use.uid}
-    return Plan.if_any(_set_owners(observed, in_use, [second], _IN_USE_REASON, is_silent=True))
+    return Plan.if_any(_set_owners(observed, in_use, [second], _IN_USE_REASON))
 
 
 def release_objects(state: ClusterState) -> Plan | None:

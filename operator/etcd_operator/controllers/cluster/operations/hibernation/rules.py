@@ -77,7 +77,7 @@ def hibernation_blocker(state: ClusterState) -> Problem | None:
     if not is_forced and consumers is not None and consumers.bindings:
         return _blocked(
             f"The API servers of ApiServerBinding {list_names(consumers.bindings)} use it.",
-            "Stop the API servers and delete the bindings. For a Deployment or StatefulSet, scaling to 0 is enough.",
+            "Scale them to 0, or stop them and delete the bindings.",
             _FORCE_HINT,
         )
     if blocker := find_blocker(state, Action.FORCE_HIBERNATION):

@@ -410,7 +410,8 @@ def describe_membership_change(state: ClusterState) -> str | None:
     size = state.observed.cluster.spec.members
     surplus, wanted, voters = surplus_members(state), desired_member_names(state), state.membership.voter_count
     additions = [_describe_learner(state, learner) for learner in state.membership.learners if learner.name in wanted]
-    additions += [f"Member {name} will be added." for name in missing_members(state)]
+    if missing := missing_members(state):
+        additions.append(f"{'Members' if len(missing) > 1 else 'Member'} {', '.join(missing)} will be added.")
     parts = [f"Adding members ({voters} of {size} are voters). {sentences(*additions)}"] if additions else []
     if surplus:
         parts.append(f"Scaling down to {size} by removing {', '.join(member.name for member in surplus)}.")

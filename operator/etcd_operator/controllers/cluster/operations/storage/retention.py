@@ -78,7 +78,7 @@ def delete_cleanup_pods(state: ClusterState) -> Plan | None:
         if is_done and (step := _record_deletion(state, pod, directories.split(","))):
             steps.append(step)
         elif reason := _pod_deletion_reason(state, pod, directories):
-            steps.append(Delete.of(pod, reason, grace_seconds=0))
+            steps.append(Delete.of(pod, reason, grace_seconds=0, is_silent=is_done))
     return Plan.if_any(steps)
 
 

@@ -295,7 +295,10 @@ def retry_pod_creation(state: ClusterState) -> Plan | None:
 
 
 def wait_for_members(state: ClusterState) -> Plan | None:
-    return Plan.wait_if(describe_failures(state.membership.unhealthy))
+    unhealthy = state.membership.unhealthy
+    if not unhealthy:
+        return None
+    return Plan(waiting=f"Waiting for {', '.join(member.name for member in unhealthy)}. {describe_failures(unhealthy)}")
 
 
 def desired_max_unavailable(state: ClusterState) -> int:

@@ -355,7 +355,7 @@ def test_full_volume_with_unverified_data_is_kept_and_reported(
     observed = edited(full_learner(unexpandable(), "a-2"), "claims", "data-a-2", recorded)
     assert not [step for step in plan_for(observed).steps if isinstance(step, RemoveMember | AddMember | Delete)]
     state = make_state(observed)
-    assert "If you do not need the data, delete the claim and then Pod a-2" in (describe_volume_problem(state) or "")
+    assert "If you do not need the data, delete the PVC and then Pod a-2" in (describe_volume_problem(state) or "")
 
 
 def test_two_of_five_members_on_full_volumes_are_replaced_one_after_the_other() -> None:
