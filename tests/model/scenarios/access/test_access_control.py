@@ -395,7 +395,7 @@ def test_restart_of_the_only_member_is_a_quorum_loss_after_the_grace_period(worl
     run_until(world, lambda: "as planned" in condition(world, "Available")["message"])
     world.now += MEMBER_STARTUP_GRACE_PERIOD
     world.reconcile()
-    assert "The quorum is lost" in condition(world, "Available")["message"]
+    assert "Quorum lost" in condition(world, "Available")["message"]
 
 
 def test_restore_reports_an_outage_until_the_users_are_applied(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -57,7 +57,7 @@ def test_status_names_the_only_member_with_data(world: World, members: int, inta
     cut_power(world, set(range(members)) - {intact}, damage)
     message = advice(world)
     assert f"'kubectl etcd recover-quorum a --member a-{intact} --accept-data-loss -n ns'" in message
-    assert f"It is unknown whether a-{intact} has all acknowledged writes" in message
+    assert f"Writes that did not reach a-{intact} will be lost" in message
     assert_advice_keeps_all_writes(world)
 
 

@@ -99,7 +99,7 @@ def test_warning_keeps_cluster_ready_and_each_new_one_has_an_event() -> None:
     before = status_for(make_state(observed))
     after = status_for(make_state(with_spec(observed, recovery={"allowRevisionDecrease": True})))
     assert before.phase == "Ready"
-    assert "SpecWarning" in (before.message or "")
+    assert before.message == f"The cluster is healthy. Warning: {before.conditions[-1].message}"
     assert events_for_status_change(before, before) == []
     (event,) = events_for_status_change(before, after)
     assert (event.type, event.reason) == ("Warning", "SettingIgnored")

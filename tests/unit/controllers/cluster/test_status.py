@@ -119,14 +119,21 @@ def _with_proof(more: dict[str, Any]) -> dict[str, Any]:
 def test_quorum_loss_lists_down_members_and_causes() -> None:
     condition = available_condition(make_state(down(observation(), "a-1", "a-2")))
     assert (condition.status, condition.reason) == ("False", "QuorumLost")
-    assert "Writes require 2 of 3 voters." in condition.message
-    assert "Pod a-1 is missing." in condition.message
+    assert condition.message.startswith("Quorum lost: a-1 and a-2 have no pod. If the failed members")
+    members = status_for(make_state(down(observation(), "a-1", "a-2"))).members
+    assert [member.message for member in members[1:]] == ["Pod a-1 is missing.", "Pod a-2 is missing."]
+
+
+def test_conditions_that_are_fine_have_no_message() -> None:
+    messages = {condition.type: condition.message for condition in status_for(make_state(observation())).conditions}
+    assert [messages[type_] for type_ in ("Progressing", "Degraded", "UpToDate")] == ["", "", ""]
 
 
 def test_availability_is_unknown_when_no_member_responds() -> None:
     condition = available_condition(make_state(all_unresponsive()))
     assert (condition.status, condition.reason) == ("Unknown", "QuorumUnknown")
-    assert "Member a-2 failed its health check: the request timed out" in condition.message
+    assert "a-0, a-1 and a-2 have stopped responding" in condition.message
+    assert "Member a-0 failed its health check: the request timed out" in condition.message
 
 
 def test_availability_is_unknown_when_majority_does_not_respond() -> None:
@@ -146,7 +153,7 @@ def progress(observed: Observation, error: Problem | None = None) -> Condition:
 @pytest.mark.parametrize(
     ("observed", "state", "reason", "message"),
     [
-        pytest.param(observation(), "False", "Reconciled", "matches its spec", id="steady state"),
+        pytest.param(observation(), "False", "Reconciled", "", id="steady state"),
         pytest.param(with_spec(observation(), paused=True), "False", "Paused", "makes no changes", id="paused"),
         pytest.param(
             annotated(observation(), "config_maps", "a-config", cluster_id="beef"),

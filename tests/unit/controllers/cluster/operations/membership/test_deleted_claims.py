@@ -137,7 +137,7 @@ def test_backup_is_advised_for_last_member_with_deleted_claim(gone: tuple[str, .
     observed = without(with_deleted_claims(down(observation(), "a-0", "a-1"), "a-2"), "claims", *gone)
     message = condition(observed, "Available")[1]
     assert DELETED.format("a-2") + "Save the data with an EtcdBackup first" in message
-    assert "No member finds usable data" not in message
+    assert "If the data is lost" not in message
     assert "etcd recover-quorum" not in message
 
 

@@ -129,7 +129,7 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
     observed = with_lost_quorum("a-0", "a-1", named=False)
     reason, message = condition(observed, "Available")
     assert reason == "QuorumLost"
-    assert "Pod a-0 is missing." in message
+    assert message.startswith("Quorum lost: a-0 and a-1 have no volume. If their volumes cannot be repaired, run")
     assert "run 'kubectl etcd recover-quorum a --member a-2 -n ns'" in message
     assert "loses writes after revision 50 that did not reach a-2" in message
     quorum_lost = reported_status(observed).quorum_lost
@@ -140,7 +140,7 @@ def test_quorum_loss_reports_down_members_and_remediation() -> None:
 def test_checking_the_volumes_is_advised_before_a_restore() -> None:
     observed = without(with_lost_quorum("a-0", "a-1", "a-2"), "claims")
     message = condition(observed, "Available")[1]
-    assert "No member finds usable data. Check that the original volumes are attached" in message
+    assert "a-0, a-1 and a-2 have no volume. Check that the original volumes are attached" in message
     assert "If the data is lost, run 'kubectl etcd restore a --latest" in message
     assert "delete" not in message.lower()
 
@@ -302,7 +302,7 @@ def test_unreachable_member_with_data_requires_accept_data_loss() -> None:
     )
     assert plan_for(observed).rule not in RECOVERY_RULES
     message = recovery_rejection_reason(make_state(observed)) or ""
-    assert "a-1 may have newer data but does not respond. Pod a-1 is missing." in message
+    assert "a-1 may have newer data but does not respond. Repair it" in message
     assert "delete" not in message.lower()
     assert "The recovery loses writes after revision 50 that did not reach a-2, even if they reached a-1" in message
     assert plan_for(with_recovery_spec(observed, **request("a-2", accepted=True))).rule == "begin_recovery"
@@ -643,6 +643,6 @@ def test_summary_says_why_a_requested_recovery_has_not_started() -> None:
     state = make_state(with_lost_quorum("a-0", "a-1", **request("a-2")))
     rejection = Problem(reason="Forbidden", message="Cannot apply Pod a-2-recovery: exceeded quota.")
     ready = ready_condition(state, Outcome(plan=Plan(), rejection=rejection))
-    assert ready.message.startswith("The quorum is lost.")
+    assert ready.message.startswith("Quorum lost: a-0 and a-1 have")
     assert ready.message.endswith(f"The quorum recovery is blocked. {rejection.message}")
     assert "kubectl etcd recover-quorum" not in ready.message

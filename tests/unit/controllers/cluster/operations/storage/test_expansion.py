@@ -485,7 +485,7 @@ def test_quorum_loss_from_full_volumes_does_not_suggest_a_forced_recovery() -> N
     observed = with_full_volumes(observation(), "a-1", "a-2")
     observed = with_answer(observed, "a-0", leaderless(observed.answers["a-0"]))
     message = available_condition(make_state(observed)).message
-    assert "The volume of member a-1 is full. Raise spec.storage.size." in message
+    assert "a-1 and a-2 have a full volume. Raise spec.storage.size." in message
     assert "etcd recover-quorum" not in message
 
 

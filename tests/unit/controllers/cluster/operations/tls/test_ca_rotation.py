@@ -208,7 +208,7 @@ def test_rotation_is_due_a_year_before_ca_expires(side: Side) -> None:
     ("disturbed", "expected_text"),
     [
         (lambda seen: with_answer(seen, "a-1", no_response()), "a-1"),
-        (lambda seen: with_spec(seen, members=5), "a-3 will be added"),
+        (lambda seen: with_spec(seen, members=5), "a-3, a-4 will be added"),
         (lambda seen: with_spec(seen, options={"snapshotCount": 5}), "restart"),
         (lambda seen: with_spec(seen, paused=True), ""),
     ],
