@@ -24,6 +24,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import describe_defragmenting_member
 from etcd_operator.core.kube.conditions import Event
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import sentences
 
 #: How often a defragmentation that has not started checks whether a transient blocker has ended.
 BLOCKER_POLL_INTERVAL = timedelta(seconds=5)
@@ -53,10 +54,11 @@ def _reports(state: ClusterState) -> Iterator[Report]:
             message = describe_defragmenting_member(member.name)
             yield Report(ReportKind.MEMBER_STATE, Reason.DEFRAGMENTING, message, member=member.name)
         if member.defragmentation and member.is_defragmentation_slow(state.observed.at):
-            advice = (
+            risk = "That loses its in-memory data." if state.applied.in_memory else None
+            advice = sentences(
                 f"The defragmentation started at {timestamp(member.defragmentation.started_at)} and is unusually slow. "
-                f"Check the member's disk. To abort the defragmentation, delete pod {member.name}. That keeps the "
-                "data on a persistent volume, but loses in-memory data."
+                f"Check the member's disk, or delete pod {member.name} to abort it.",
+                risk,
             )
             yield Report(ReportKind.MEMBER_ADVICE, Reason.DEFRAGMENTING, advice, member=member.name)
 

@@ -14,6 +14,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.core.kube.names import BOOTSTRAP_GUARD
 from etcd_operator.core.kube.views import annotations_of
+from etcd_operator.core.problem import sentences
 
 #: For a member with a bootstrap guard, these problems prove that its data directory is empty or unusable.
 DATA_LOSS_REASONS = {Reason.DATA_MISSING, Reason.DATA_CORRUPT}
@@ -97,11 +98,13 @@ def describe_data_at_risk(state: ClusterState) -> str | None:
     """Describe the data that will be lost when a pod terminates, and how to save it. `None` if no data is at risk."""
     if not state.applied.bootstrapped or not irreplaceable_members(state):
         return None
-    return " ".join(
+    members = irreplaceable_members(state)
+    risks = (
         f"PersistentVolumeClaim {deleted_claim(state, member)} was deleted, so its data is lost when pod "
-        f"{member.name} terminates. {_advice_to_save_data(state, member)}"
-        for member in irreplaceable_members(state)
+        f"{member.name} terminates."
+        for member in members
     )
+    return sentences(*risks, *(_advice_to_save_data(state, member) for member in members))
 
 
 def _advice_to_save_data(state: ClusterState, member: MemberState) -> str:

@@ -144,7 +144,7 @@ def _data_deletion_reason(state: ClusterState, claim: Claim, directories: Iterab
     retained_since = old_data(claim.annotations)
     retention_period = state.observed.cluster.spec.healing.old_data_retention
     aged = f"The retention period in spec.healing.oldDataRetention ({retention_period}) has expired."
-    unused = "The data has no retention period, because a restore, a recovery or a scale-down left it behind."
+    unused = "The data has no retention period, and no member uses it."
     causes = {unused if retained_since.get(directory) == NO_RETENTION_TIMESTAMP else aged for directory in directories}
     return " ".join(sorted(causes))
 
