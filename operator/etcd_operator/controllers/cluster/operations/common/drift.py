@@ -7,7 +7,7 @@ from etcd_operator.controllers.cluster.operations.common.steps import Apply
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.observation import ObjectsByName
 from etcd_operator.core.kube import names as n
-from etcd_operator.core.kube.compare import DIGEST, differences, with_hash
+from etcd_operator.core.kube.compare import differences, with_hash
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import list_names
 from etcd_operator.core.steps import describe_object
@@ -40,7 +40,7 @@ def _plan_apply(wanted: n.Manifest, live: KubeObject | None) -> Apply:
     subject, kind = describe_object(wanted), wanted["kind"]
     if live is None:
         return Apply(manifest=wanted, absent=True, reason=f"Creating {subject}.")
-    if live.annotations.get(DIGEST) == wanted["metadata"]["annotations"][DIGEST]:
+    if live.annotations.get(n.DIGEST) == wanted["metadata"]["annotations"][n.DIGEST]:
         fields = list_names(differences(wanted, live.raw), limit=2)
         return Apply(manifest=wanted, absent=False, reason=f"Reverting an external change of {subject}: {fields}.")
     return Apply(manifest=wanted, absent=False, reason=f"Updating {subject}.", is_silent=kind not in _ANNOUNCED_KINDS)

@@ -10,7 +10,7 @@ from datetime import timedelta
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.bootstrap.rules import wait_for_bootstrap
 from etcd_operator.controllers.cluster.operations.common.drift import apply_steps
-from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Delete, Plan, Step
+from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.membership.data_loss import has_bootstrap_guard
 from etcd_operator.controllers.cluster.operations.tls.issuance import client_access_steps, secret_metadata_steps
 from etcd_operator.controllers.cluster.resources.config_map import config_map
@@ -160,7 +160,7 @@ def lower_disruption_budget(state: ClusterState) -> Plan | None:
     return Plan.if_any(_correct_budget(state))
 
 
-def _correct_budget(state: ClusterState) -> list[Step]:
+def _correct_budget(state: ClusterState) -> list[Apply]:
     budget = pod_disruption_budget(state.applied, desired_max_unavailable(state))
     return apply_steps(state, state.observed.objects.disruption_budgets, [budget])
 
@@ -186,7 +186,7 @@ def _only_shrinks(live: Workload | None, wanted: n.Manifest) -> bool:
     return is_satisfied(wanted["spec"]["template"], live.spec["template"])
 
 
-def _pod_prerequisites(state: ClusterState) -> list[Step]:
+def _pod_prerequisites(state: ClusterState) -> list[Apply]:
     """Return the writes that must precede a new pod: its configuration and its DNS name."""
     objects = state.observed.objects
     steps = apply_steps(state, objects.config_maps, [config_map(state.applied)])

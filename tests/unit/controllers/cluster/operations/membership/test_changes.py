@@ -120,7 +120,7 @@ def test_no_member_is_added_while_another_is_starting() -> None:
     observed = apply_plans(with_learners(with_spec(observation(), members=5), "a-3", "a-4"))
     plan = plan_for(with_spec(observed, members=7))
     assert plan.rule == "wait_for_operations"
-    assert "a-5 will be added" in plan.waiting
+    assert "a-5, a-6 will be added" in plan.waiting
 
 
 @pytest.mark.parametrize(("version", "waits"), [("3.5.35", True), ("3.6.16", False)])
