@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from model.scenarios.builders import spec
-from model.scenarios.operations import OPERATIONS, restore, run_to
+from model.scenarios.operations import OPERATIONS, restore, status
 from model.simulator.world import World
 
 BOOKKEEPING = re.compile(
@@ -40,6 +40,11 @@ def test_reverted_external_change_has_an_event(world: World) -> None:
 
 def test_phase_stays_restoring_throughout_a_restore(world: World) -> None:
     restore(world)
-    phases = run_to(world, "Restoring") + run_to(world, "Ready")
+    phases = []
+    for _ in range(100):
+        world.reconcile()
+        phases.append(status(world)["phase"])
+        world.tick()
+    assert phases[-1] == "Ready"
     last = len(phases) - phases[::-1].index("Restoring")
     assert set(phases[phases.index("Restoring") : last]) == {"Restoring"}

@@ -64,7 +64,7 @@ def describe_nospace_alarm(state: ClusterState) -> str | None:
     status = defragmentation_status(state)
     if status.run and status.run.phase == "Failed" and members_with_reclaimable_space(state):
         return sentences(prefix, status.run.message, status.waiting_for)
-    return sentences(prefix, "Writes resume when the operator has defragmented the members.", status.waiting_for)
+    return sentences(prefix, "The operator must defragment the members and disarm the alarm.", status.waiting_for)
 
 
 def quota_usage_warning(state: ClusterState) -> str | None:

@@ -225,12 +225,10 @@ def quorum_loss_advice(state: ClusterState) -> str | None:
     if returning and len(intact.union(voter.name for voter in returning)) >= state.membership.quorum_size:
         outlook = f"The quorum returns without a recovery when these members rejoin: {_names(returning)}."
         return sentences(describe_first_problem(returning), outlook)
-    if any(_may_be_imported(state, voter) for voter in voters):
-        return sentences(IMPORTED_CLAIM_ADVICE, _last_resort_advice(state))
-    if repair := _repair_advice(state):
-        return sentences(repair, _last_resort_advice(state))
     last_resort = _last_resort_advice(state)
-    return problem if last_resort is None else last_resort
+    if any(_may_be_imported(state, voter) for voter in voters):
+        return sentences(IMPORTED_CLAIM_ADVICE, last_resort)
+    return sentences(_repair_advice(state), problem if last_resort is None else last_resort) or None
 
 
 def _may_be_imported(state: ClusterState, voter: MemberState) -> bool:

@@ -49,7 +49,7 @@ def alarm_message(observed: Observation) -> str:
 
 def test_full_members_are_defragmented_leader_last() -> None:
     observed = with_db_sizes((2, 1), (2, 1), (2, 1))
-    assert "Writes resume when the operator has defragmented the members" in alarm_message(observed)
+    assert "The operator must defragment the members" in alarm_message(observed)
     step = only_step(with_reported_status(observed))
     assert isinstance(step, Defragment)
     assert (step.member, step.via_member) == ("a-1", "a-1")
