@@ -92,8 +92,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     operator_rollout, up_to_date = evaluate_operator_rollout(state, reports, turn, phase, progressing, degraded)
     if phase == "Ready":
         ready = _with_reminders(ready, warning, up_to_date if operator_rollout else None)
-    waiting = reports.first(ReportKind.WAITING)
-    if waiting and phase != "QuorumLost" and waiting.message not in ready.message:
+    if (waiting := reports.first(ReportKind.WAITING)) and waiting.message not in ready.message:
         ready = replace(ready, message=sentences(ready.message, waiting.message))
     if deletion and phase == "Ready":
         phase, ready = "Terminating", ConditionState("Ready", "False", deletion.reason, deletion.message)
