@@ -78,7 +78,7 @@ def delete_cleanup_pods(state: ClusterState) -> Plan | None:
         if is_done and (step := _record_deletion(state, pod, directories.split(","))):
             steps.append(step)
         elif reason := _pod_deletion_reason(state, pod, directories):
-            steps.append(Delete.of(pod, reason, grace_seconds=0))
+            steps.append(Delete.of(pod, reason, grace_seconds=0, is_silent=is_done))
     return Plan.if_any(steps)
 
 
@@ -144,7 +144,7 @@ def _data_deletion_reason(state: ClusterState, claim: Claim, directories: Iterab
     retained_since = old_data(claim.annotations)
     retention_period = state.observed.cluster.spec.healing.old_data_retention
     aged = f"The retention period in spec.healing.oldDataRetention ({retention_period}) has expired."
-    unused = "The data has no retention period, because a restore, a recovery or a scale-down left it behind."
+    unused = "The data has no retention period, and no member uses it."
     causes = {unused if retained_since.get(directory) == NO_RETENTION_TIMESTAMP else aged for directory in directories}
     return " ".join(sorted(causes))
 

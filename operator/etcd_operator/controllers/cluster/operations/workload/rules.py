@@ -10,13 +10,14 @@ from datetime import timedelta
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.bootstrap.rules import wait_for_bootstrap
 from etcd_operator.controllers.cluster.operations.common.drift import apply_steps
-from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Delete, Plan, Step
+from etcd_operator.controllers.cluster.operations.common.steps import Annotate, Apply, Delete, Plan, Step
 from etcd_operator.controllers.cluster.operations.membership.data_loss import has_bootstrap_guard
 from etcd_operator.controllers.cluster.operations.tls.issuance import client_access_steps, secret_metadata_steps
 from etcd_operator.controllers.cluster.resources.config_map import config_map
 from etcd_operator.controllers.cluster.resources.services import client_service, peer_service
 from etcd_operator.controllers.cluster.resources.stateful_set import pod_disruption_budget, stateful_set
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
+from etcd_operator.controllers.cluster.state.failures import describe_failures
 from etcd_operator.controllers.cluster.state.observation import ObjectsByName
 from etcd_operator.controllers.cluster.state.ownership import is_copy
 from etcd_operator.controllers.cluster.state.preflight import Scope
@@ -139,7 +140,7 @@ def restore_selector_labels(state: ClusterState) -> Plan | None:
         return None
     wanted = n.selector_labels(names.name)
     return Plan.if_any(
-        Annotate.of(pod, "The pod lacks the selector labels of its StatefulSet.", labels=wanted)
+        Annotate.of(pod, f"Restoring the selector labels of pod {pod.name}.", labels=wanted)
         for pod in state.observed.objects.pods.values()
         if not pod.is_terminating and not wanted.items() <= pod.labels.items()
     )
@@ -159,7 +160,7 @@ def lower_disruption_budget(state: ClusterState) -> Plan | None:
     return Plan.if_any(_correct_budget(state))
 
 
-def _correct_budget(state: ClusterState) -> list[Step]:
+def _correct_budget(state: ClusterState) -> list[Apply]:
     budget = pod_disruption_budget(state.applied, desired_max_unavailable(state))
     return apply_steps(state, state.observed.objects.disruption_budgets, [budget])
 
@@ -185,7 +186,7 @@ def _only_shrinks(live: Workload | None, wanted: n.Manifest) -> bool:
     return is_satisfied(wanted["spec"]["template"], live.spec["template"])
 
 
-def _pod_prerequisites(state: ClusterState) -> list[Step]:
+def _pod_prerequisites(state: ClusterState) -> list[Apply]:
     """Return the writes that must precede a new pod: its configuration and its DNS name."""
     objects = state.observed.objects
     steps = apply_steps(state, objects.config_maps, [config_map(state.applied)])
@@ -224,7 +225,7 @@ def refresh_mounted_files(state: ClusterState) -> Plan | None:
     `initial-cluster-state: new` until the kubelet's next sync, about a minute later. Newer pods are annotated too,
     because comparing timestamps would depend on synchronized clocks.
     """
-    reason = "The pod must load the configuration file with the bootstrap guard."
+    reason = "Configuring the members so that they do not start without their data."
     steps = []
     for member in state.membership.members:
         marker = state.applied.bootstrap_guard_marker(member.name)
@@ -251,7 +252,7 @@ def isolate_foreign_members(state: ClusterState) -> Plan | None:
             continue
         serving = "false" if member.foreign else "true"
         if member.pod.labels.get(n.SERVING_LABEL) != serving:
-            reason = member.unhealthy_message if member.foreign else "The member serves this cluster's data."
+            reason = member.unhealthy_message if member.foreign else f"Adding {member.name} to the client Service."
             steps.append(Annotate.of(member.pod, reason, labels={n.SERVING_LABEL: serving}))
     return Plan.if_any(steps)
 
@@ -297,9 +298,7 @@ def wait_for_members(state: ClusterState) -> Plan | None:
     unhealthy = state.membership.unhealthy
     if not unhealthy:
         return None
-    return Plan(
-        waiting=f"Waiting for {', '.join(member.name for member in unhealthy)}. {state.membership.unhealthy_message}"
-    )
+    return Plan(waiting=f"Waiting for {', '.join(member.name for member in unhealthy)}. {describe_failures(unhealthy)}")
 
 
 def desired_max_unavailable(state: ClusterState) -> int:

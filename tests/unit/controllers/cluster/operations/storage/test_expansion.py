@@ -285,7 +285,7 @@ def test_full_volume_with_unverified_data_is_kept_and_reported(
     observed = edited(full_learner(unexpandable(), "a-2"), "claims", "data-a-2", recorded)
     assert not [step for step in plan_for(observed).steps if isinstance(step, RemoveMember | AddMember | Delete)]
     state = make_state(observed)
-    assert "If you do not need the data, delete the claim and then Pod a-2" in (describe_volume_problem(state) or "")
+    assert "If you do not need the data, delete the PVC and then Pod a-2" in (describe_volume_problem(state) or "")
 
 
 def test_two_of_five_members_on_full_volumes_are_replaced_one_after_the_other() -> None:
@@ -415,7 +415,7 @@ def test_quorum_loss_from_full_volumes_does_not_suggest_a_forced_recovery() -> N
     observed = with_full_volumes(observation(), "a-1", "a-2")
     observed = with_answer(observed, "a-0", leaderless(observed.answers["a-0"]))
     message = available_condition(make_state(observed)).message
-    assert "The volume of member a-1 is full. Raise spec.storage.size." in message
+    assert "a-1 and a-2 have a full volume. Raise spec.storage.size." in message
     assert "etcd recover-quorum" not in message
 
 
