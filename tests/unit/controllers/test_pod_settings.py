@@ -217,7 +217,7 @@ def test_no_liveness_probe_runs_during_a_task(name: str) -> None:
 
 def test_relay_is_ready_at_once_and_stays_ready_while_busy() -> None:
     probe = HELPERS["relay"](desired_with())["spec"]["containers"][0]["readinessProbe"]
-    assert probe.get("initialDelaySeconds", 0) + probe["periodSeconds"] == 1
+    assert "initialDelaySeconds" not in probe
     assert probe["failureThreshold"] > timedelta(days=365).total_seconds()
 
 

@@ -231,7 +231,7 @@ def test_target_that_is_recreated_on_fenced_volumes_says_what_to_do(world: Simul
     world.user.apply_again(CLUSTER, "b")
     world.settle()
     assert world.phase("EtcdMigration", MIGRATION) == "Canceled"
-    assert "delete this EtcdCluster and its PersistentVolumeClaims" in world.status(CLUSTER, "b")["message"]
+    assert "If no migration is running, see Fenced" in world.status(CLUSTER, "b")["message"]
 
     world.recreate_cluster("b")
     world.user.confirm_cutover()

@@ -36,8 +36,8 @@ from etcd_operator.core.problem import sentences
 _CUTOVER_MESSAGE = "The members are restarting with the restored data."
 _FENCED_MESSAGE = (
     "A migration has fenced the cluster, so it rejects writes. The data is intact. Run 'kubectl get etcdmigrations -A' "
-    "in the Kubernetes cluster of the migration's target. If the migration has ended, and the etcd at its other end "
-    "accepts writes and has the data, you can delete this EtcdCluster and its PersistentVolumeClaims."
+    "in the Kubernetes cluster of the migration's target. If no migration is running, see Fenced in the "
+    "troubleshooting guide."
 )
 _STALE_FENCE_MESSAGE = (
     "The restored data contains a fence, which is an alarm that a migration raised to block writes. The "

@@ -36,7 +36,8 @@ def relay_pod(applied: AppliedCluster, location: BackupLocation, *, image: str, 
         env=[*pod_env, *store.env, *relay.env],
         ports=[{"name": "relay", "containerPort": RELAY_PORT}],
         startupProbe={"tcpSocket": {"port": "relay"}, "periodSeconds": 1, "failureThreshold": 300},
-        readinessProbe={"tcpSocket": {"port": "relay"}, "periodSeconds": 1, "failureThreshold": PROBE_NEVER},
+        # The kubelet runs it as soon as the startup probe passes. A frequent one would log a warning at shutdown.
+        readinessProbe={"tcpSocket": {"port": "relay"}, "periodSeconds": 60, "failureThreshold": PROBE_NEVER},
         resources={
             "requests": {"cpu": "10m", "memory": "64Mi"},
             "limits": {"cpu": str(CPU_LIMIT_CORES), "memory": "256Mi"},
