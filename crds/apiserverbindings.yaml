@@ -73,7 +73,7 @@ spec:
                 - target
               x-kubernetes-validations:
                 - fieldPath: .helpers
-                  message: 'may be set only with spec.target.kubeadm: other targets need no pod'
+                  message: 'may be set only with spec.target.kubeadm: other API servers need no helper pod'
                   rule: '!has(self.helpers) || has(self.target.kubeadm)'
                 - fieldPath: .deletionPolicy
                   message: 'must be Retain for a manual target: the operator cannot revert an API server that you
@@ -183,7 +183,7 @@ spec:
                   type: boolean
                   default: false
                 allowHostCluster:
-                  description: Allow the target to be the API server that the operator itself depends on.
+                  description: Allow binding the API server that the operator itself depends on.
                   type: boolean
                   default: false
                 deletionPolicy:
@@ -246,7 +246,7 @@ spec:
                       properties:
                         kubeconfigRef:
                           description: Secret in the binding's namespace with an administrator kubeconfig for the
-                            target cluster. Credentials must be embedded. Credential plugins and file references
+                            kubeadm cluster. Credentials must be embedded. Credential plugins and file references
                             are not allowed.
                           type: object
                           required:
@@ -343,8 +343,8 @@ spec:
                               maxLength: 63
                               pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$
                 helpers:
-                  description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
-                    The pod runs as root in the target cluster, so it inherits nothing from the EtcdCluster.
+                  description: Customizations for the pod that edits the manifest on each node of a kubeadm cluster.
+                    The pod runs as root in that cluster, so it inherits nothing from the EtcdCluster.
                   type: object
                   properties:
                     resources:
@@ -431,7 +431,7 @@ spec:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
                 stackedEtcd:
-                  description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
+                  description: 'What happens to the etcd static pods on the nodes of a kubeadm cluster. Retire stops
                     them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
                     and keeps the data directory. Returning to Retain does not start them again.'
                   type: string
@@ -448,7 +448,7 @@ spec:
                     has processed the object.
                   type: integer
                 target:
-                  description: Short name of the target, such as deployment/kube-apiserver.
+                  description: Short name of the API server, such as deployment/kube-apiserver.
                   type: string
                   maxLength: 512
                 phase:
@@ -477,7 +477,7 @@ spec:
                   type: string
                   maxLength: 512
                 targetUID:
-                  description: UID of the target cluster's kube-system namespace, recorded on first use. No other
+                  description: UID of the kubeadm cluster's kube-system namespace, recorded on first use. No other
                     cluster can be bound.
                   type: string
                   maxLength: 512

@@ -2888,7 +2888,7 @@ spec:
                           description: |-
                             Name of a stored backup, which is that of the EtcdBackup that created it.
 
-                            With time or revision, the restore starts from this backup and adds the writes that were recorded after it.
+                            With time or revision, this is the base backup onto which the later writes are replayed.
                           type: string
                           minLength: 1
                           maxLength: 253
@@ -2922,7 +2922,7 @@ spec:
                               type: boolean
                               default: false
                         time:
-                          description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                          description: Time for a point-in-time recovery, such as 2026-01-31T14:02:00Z. It requires
                             continuous backup.
                           type: string
                           format: date-time

@@ -151,7 +151,7 @@ spec:
                     - kubeconfigRef
                   properties:
                     kubeconfigRef:
-                      description: Secret in the binding's namespace with an administrator kubeconfig for the target
+                      description: Secret in the binding's namespace with an administrator kubeconfig for the kubeadm
                         cluster. Credentials must be embedded. Credential plugins and file references are not allowed.
                       type: object
                       required:

@@ -23,7 +23,7 @@ spec:
         - name: Cluster
           type: string
           jsonPath: .status.cluster
-          description: Target EtcdCluster
+          description: EtcdCluster to restore
         - name: Backup
           type: string
           jsonPath: .status.backup
@@ -82,7 +82,7 @@ spec:
                   description: |-
                     EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-                    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Until the next backup is complete, a rebuild may lack new writes or return earlier data, even with continuous backup.
+                    Its spec, names, Services, certificates and clients do not change. Writes after the recovery point are lost.
                   type: object
                   required:
                     - name
@@ -459,7 +459,7 @@ spec:
                       description: |-
                         Name of a stored backup, which is that of the EtcdBackup that created it.
 
-                        With time or revision, the restore starts from this backup and adds the writes that were recorded after it.
+                        With time or revision, this is the base backup onto which the later writes are replayed.
                       type: string
                       minLength: 1
                       maxLength: 253
@@ -492,7 +492,7 @@ spec:
                           type: boolean
                           default: false
                     time:
-                      description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                      description: Time for a point-in-time recovery, such as 2026-01-31T14:02:00Z. It requires
                         continuous backup.
                       type: string
                       format: date-time

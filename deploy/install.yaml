@@ -141,7 +141,7 @@ spec:
                 type: boolean
               allowHostCluster:
                 default: false
-                description: Allow the target to be the API server that the operator itself depends on.
+                description: Allow binding the API server that the operator itself depends on.
                 type: boolean
               allowSharedPrefix:
                 default: false
@@ -245,8 +245,8 @@ spec:
                 - Members
                 type: string
               helpers:
-                description: Customizations for the pod that edits the manifest on each node of a kubeadm target.
-                  The pod runs as root in the target cluster, so it inherits nothing from the EtcdCluster.
+                description: Customizations for the pod that edits the manifest on each node of a kubeadm cluster.
+                  The pod runs as root in that cluster, so it inherits nothing from the EtcdCluster.
                 properties:
                   podTemplate:
                     description: Customizations for the pods. A container named helper is merged into each of the
@@ -379,7 +379,7 @@ spec:
                   rule: self == oldSelf
               stackedEtcd:
                 default: Retain
-                description: 'What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops
+                description: 'What happens to the etcd static pods on the nodes of a kubeadm cluster. Retire stops
                   them once all API servers use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd
                   and keeps the data directory. Returning to Retain does not start them again.'
                 enum:
@@ -411,8 +411,8 @@ spec:
                     properties:
                       kubeconfigRef:
                         description: Secret in the binding's namespace with an administrator kubeconfig for the
-                          target cluster. Credentials must be embedded. Credential plugins and file references are
-                          not allowed.
+                          kubeadm cluster. Credentials must be embedded. Credential plugins and file references
+                          are not allowed.
                         properties:
                           key:
                             default: kubeconfig
@@ -485,7 +485,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .helpers
-              message: 'may be set only with spec.target.kubeadm: other targets need no pod'
+              message: 'may be set only with spec.target.kubeadm: other API servers need no helper pod'
               rule: '!has(self.helpers) || has(self.target.kubeadm)'
             - fieldPath: .deletionPolicy
               message: 'must be Retain for a manual target: the operator cannot revert an API server that you configure
@@ -789,11 +789,11 @@ spec:
                 - source
                 type: object
               target:
-                description: Short name of the target, such as deployment/kube-apiserver.
+                description: Short name of the API server, such as deployment/kube-apiserver.
                 maxLength: 512
                 type: string
               targetUID:
-                description: UID of the target cluster's kube-system namespace, recorded on first use. No other
+                description: UID of the kubeadm cluster's kube-system namespace, recorded on first use. No other
                   cluster can be bound.
                 maxLength: 512
                 type: string
@@ -827,7 +827,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Source EtcdCluster
+    - description: EtcdCluster to back up
       jsonPath: .spec.clusterRef.name
       name: Cluster
       type: string
@@ -887,11 +887,11 @@ spec:
             description: Desired state of the backup.
             properties:
               acceptClusterID:
-                description: 'The EtcdCluster''s status.clusterID, to accept its data in place of all that the store
-                  has of it. Immutable.
+                description: 'The EtcdCluster''s status.clusterID, to accept its data as the cluster''s latest in
+                  the store. Immutable.
 
 
-                  A rebuild then uses this data without asking, and earlier backups can expire. kubectl etcd accept
+                  A restore of the latest data then uses it, and earlier backups can expire. kubectl etcd accept
                   sets this field.'
                 maxLength: 16
                 pattern: ^[0-9a-f]{1,16}$
@@ -1502,13 +1502,12 @@ spec:
                       if it could not be listed.
                     properties:
                       heldBackups:
-                        description: Backups whose data the latest point of the only history may lack.
+                        description: Backups whose data the latest point of the only timeline may lack.
                         items:
-                          description: The last point that can be restored from a history or a backup.
+                          description: The last point that can be restored from a timeline or a backup.
                           properties:
                             backup:
-                              description: Name of the stored backup to start from. Omitted if the history has no
-                                usable backup.
+                              description: Name of the base backup. Omitted if the timeline has no usable backup.
                               maxLength: 512
                               type: string
                             clusterID:
@@ -1516,14 +1515,14 @@ spec:
                               maxLength: 512
                               type: string
                             inherited:
-                              description: Whether the history has stored nothing, so that the point is the one
+                              description: Whether the timeline has stored nothing, so that the point is the one
                                 that it started with.
                               type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
                             lastTime:
-                              description: Last time at which the history is known to have existed.
+                              description: Last time at which the timeline is known to have existed.
                               format: date-time
                               maxLength: 64
                               type: string
@@ -1551,14 +1550,13 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       histories:
-                        description: The histories that have data and that no restore or acceptance has ended. Normally
+                        description: The timelines that have data and that no restore or acceptance has ended. Normally
                           there is one.
                         items:
-                          description: The last point that can be restored from a history or a backup.
+                          description: The last point that can be restored from a timeline or a backup.
                           properties:
                             backup:
-                              description: Name of the stored backup to start from. Omitted if the history has no
-                                usable backup.
+                              description: Name of the base backup. Omitted if the timeline has no usable backup.
                               maxLength: 512
                               type: string
                             clusterID:
@@ -1566,14 +1564,14 @@ spec:
                               maxLength: 512
                               type: string
                             inherited:
-                              description: Whether the history has stored nothing, so that the point is the one
+                              description: Whether the timeline has stored nothing, so that the point is the one
                                 that it started with.
                               type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
                             lastTime:
-                              description: Last time at which the history is known to have existed.
+                              description: Last time at which the timeline is known to have existed.
                               format: date-time
                               maxLength: 64
                               type: string
@@ -1601,7 +1599,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       omittedHistories:
-                        description: Number of further histories that are not listed.
+                        description: Number of further timelines that are not listed.
                         type: integer
                       otherCluster:
                         description: NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix,
@@ -1761,7 +1759,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Source EtcdCluster
+    - description: EtcdCluster to back up
       jsonPath: .spec.clusterRef.name
       name: Cluster
       type: string
@@ -1848,15 +1846,17 @@ spec:
                 default:
                   enabled: false
                   interval: 10s
-                description: Recording of every revision, which allows a restore to any moment in status.restoreWindows.
+                description: Continuous backup, which allows point-in-time recovery (PITR) within status.restoreWindows.
                 properties:
                   enabled:
                     default: false
-                    description: Whether a pod records every revision in the store. A volume store must allow ReadWriteMany.
+                    description: Whether a recorder pod writes every revision to the store. A PVC store must allow
+                      ReadWriteMany.
                     type: boolean
                   interval:
                     default: 10s
-                    description: How often new revisions are stored. A disaster can lose the writes of one interval.
+                    description: How often new revisions are stored. It determines the recovery point objective
+                      (RPO).
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -2017,7 +2017,7 @@ spec:
                   Nothing is deleted while status.heldBackups is set. If omitted, all backups are retained.
                 properties:
                   keepLast:
-                    description: Number of most recent successful backups to retain. The extra bases of spec.continuous
+                    description: Number of most recent successful backups to retain. Extra base backups of spec.continuous
                       do not count.
                     maximum: 10000
                     minimum: 1
@@ -2382,7 +2382,7 @@ spec:
                   rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet, isSet)'
               suspend:
                 default: false
-                description: If true, no new backups start, and no revisions are recorded.
+                description: If true, no new backups start, and continuous backup stops.
                 type: boolean
               timeZone:
                 default: UTC
@@ -2469,21 +2469,20 @@ spec:
                 x-kubernetes-list-type: map
               heldBackups:
                 description: Backups whose data the cluster may lack, because most keys were deleted, or because
-                  they belong to another history in the store. They need not have an EtcdBackup. The best one or
-                  two are listed for each etcd cluster ID, and before each loss of most keys or rollback of the
-                  volumes. While this is set, no backup expires.
+                  they belong to another timeline in the store. They need not have an EtcdBackup. While this is
+                  set, no backup expires.
                 items:
                   description: A backup of the schedule's EtcdCluster.
                   properties:
                     clusterID:
-                      description: etcd's cluster ID in hexadecimal.
+                      description: Timeline ID of the backup.
                       maxLength: 512
                       type: string
                     keys:
                       description: Number of keys in the snapshot.
                       type: integer
                     name:
-                      description: Name of the backup. For a history that has no usable backup, the name of the
+                      description: Name of the backup. For a timeline that has no usable backup, the name of the
                         folder of segments.
                       maxLength: 512
                       type: string
@@ -2513,13 +2512,12 @@ spec:
                     description: What that test found in the store. Omitted once a later backup has listed the store.
                     properties:
                       heldBackups:
-                        description: Backups whose data the latest point of the only history may lack.
+                        description: Backups whose data the latest point of the only timeline may lack.
                         items:
-                          description: The last point that can be restored from a history or a backup.
+                          description: The last point that can be restored from a timeline or a backup.
                           properties:
                             backup:
-                              description: Name of the stored backup to start from. Omitted if the history has no
-                                usable backup.
+                              description: Name of the base backup. Omitted if the timeline has no usable backup.
                               maxLength: 512
                               type: string
                             clusterID:
@@ -2527,14 +2525,14 @@ spec:
                               maxLength: 512
                               type: string
                             inherited:
-                              description: Whether the history has stored nothing, so that the point is the one
+                              description: Whether the timeline has stored nothing, so that the point is the one
                                 that it started with.
                               type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
                             lastTime:
-                              description: Last time at which the history is known to have existed.
+                              description: Last time at which the timeline is known to have existed.
                               format: date-time
                               maxLength: 64
                               type: string
@@ -2562,14 +2560,13 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       histories:
-                        description: The histories that have data and that no restore or acceptance has ended. Normally
+                        description: The timelines that have data and that no restore or acceptance has ended. Normally
                           there is one.
                         items:
-                          description: The last point that can be restored from a history or a backup.
+                          description: The last point that can be restored from a timeline or a backup.
                           properties:
                             backup:
-                              description: Name of the stored backup to start from. Omitted if the history has no
-                                usable backup.
+                              description: Name of the base backup. Omitted if the timeline has no usable backup.
                               maxLength: 512
                               type: string
                             clusterID:
@@ -2577,14 +2574,14 @@ spec:
                               maxLength: 512
                               type: string
                             inherited:
-                              description: Whether the history has stored nothing, so that the point is the one
+                              description: Whether the timeline has stored nothing, so that the point is the one
                                 that it started with.
                               type: boolean
                             keys:
                               description: Number of keys in the backup.
                               type: integer
                             lastTime:
-                              description: Last time at which the history is known to have existed.
+                              description: Last time at which the timeline is known to have existed.
                               format: date-time
                               maxLength: 64
                               type: string
@@ -2612,7 +2609,7 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       omittedHistories:
-                        description: Number of further histories that are not listed.
+                        description: Number of further timelines that are not listed.
                         type: integer
                       otherCluster:
                         description: NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix,
@@ -2642,14 +2639,14 @@ spec:
                   known to be missing.
                 properties:
                   clusterID:
-                    description: etcd's cluster ID in hexadecimal.
+                    description: Timeline ID of the backup.
                     maxLength: 512
                     type: string
                   keys:
                     description: Number of keys in the snapshot.
                     type: integer
                   name:
-                    description: Name of the backup. For a history that has no usable backup, the name of the folder
+                    description: Name of the backup. For a timeline that has no usable backup, the name of the folder
                       of segments.
                     maxLength: 512
                     type: string
@@ -2670,7 +2667,7 @@ spec:
                 - time
                 type: object
               lastReplayTest:
-                description: Result of the latest test of the recorded revisions. See spec.verify.
+                description: Result of the latest replay test of continuous backup. See spec.verify.
                 properties:
                   backup:
                     description: Name of the later backup, with which the result was compared.
@@ -2713,17 +2710,16 @@ spec:
                 - Invalid
                 type: string
               restoreWindows:
-                description: The periods to which spec.continuous allows a restore, oldest first. Only the latest
-                  32 are listed.
+                description: The recovery windows of continuous backup, oldest first. Only the latest 32 are listed.
                 items:
-                  description: A period in which every moment can be restored.
+                  description: 'A recovery window: a period in which point-in-time recovery can reach any time.'
                   properties:
                     afterHibernation:
                       description: Whether the cluster was hibernated before this window, so that the gap is expected.
                       type: boolean
                     clusterID:
-                      description: ID of the timeline. It is etcd's cluster ID in hexadecimal, unless the cluster
-                        runs on a copy of its volumes.
+                      description: Timeline ID. It is etcd's cluster ID in hexadecimal, unless the cluster runs
+                        on a copy of its volumes.
                       maxLength: 512
                       type: string
                     end:
@@ -3181,8 +3177,7 @@ spec:
                         description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                          With time or revision, the restore starts from this backup and adds the writes that were
-                          recorded after it.'
+                          With time or revision, this is the base backup onto which the later writes are replayed.'
                         maxLength: 253
                         minLength: 1
                         pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -3558,7 +3553,7 @@ spec:
                           rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
                             isSet)'
                       time:
-                        description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires
+                        description: Time for a point-in-time recovery, such as 2026-01-31T14:02:00Z. It requires
                           continuous backup.
                         format: date-time
                         maxLength: 64
@@ -7405,8 +7400,7 @@ spec:
                     description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                      With time or revision, the restore starts from this backup and adds the writes that were recorded
-                      after it.'
+                      With time or revision, this is the base backup onto which the later writes are replayed.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -7777,7 +7771,7 @@ spec:
                       rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
                         isSet)'
                   time:
-                    description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
+                    description: Time for a point-in-time recovery, such as 2026-01-31T14:02:00Z. It requires continuous
                       backup.
                     format: date-time
                     maxLength: 64
@@ -8728,7 +8722,7 @@ spec:
                         type: object
                     type: object
                   kubeconfigRef:
-                    description: Secret in the binding's namespace with an administrator kubeconfig for the target
+                    description: Secret in the binding's namespace with an administrator kubeconfig for the kubeadm
                       cluster. Credentials must be embedded. Credential plugins and file references are not allowed.
                     properties:
                       key:
@@ -9201,7 +9195,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Target EtcdCluster
+    - description: EtcdCluster to restore
       jsonPath: .status.cluster
       name: Cluster
       type: string
@@ -9255,9 +9249,8 @@ spec:
                 description: 'EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
 
-                  Its spec, names, Services, certificates and clients do not change. Writes made after the backup
-                  are lost. Until the next backup is complete, a rebuild may lack new writes or return earlier data,
-                  even with continuous backup.'
+                  Its spec, names, Services, certificates and clients do not change. Writes after the recovery point
+                  are lost.'
                 properties:
                   name:
                     description: Name of the object.
@@ -9338,8 +9331,7 @@ spec:
                     description: 'Name of a stored backup, which is that of the EtcdBackup that created it.
 
 
-                      With time or revision, the restore starts from this backup and adds the writes that were recorded
-                      after it.'
+                      With time or revision, this is the base backup onto which the later writes are replayed.'
                     maxLength: 253
                     minLength: 1
                     pattern: ^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$
@@ -9710,7 +9702,7 @@ spec:
                       rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(isSet,
                         isSet)'
                   time:
-                    description: Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous
+                    description: Time for a point-in-time recovery, such as 2026-01-31T14:02:00Z. It requires continuous
                       backup.
                     format: date-time
                     maxLength: 64

@@ -66,9 +66,9 @@ class EtcdBackupSpec(ApiModel):
         Annotated[str, Field(pattern="^[0-9a-f]{1,16}$", max_length=16), _IMMUTABLE] | None,
         Field(alias="acceptClusterID"),
     ] = None
-    """The EtcdCluster's status.clusterID, to accept its data in place of all that the store has of it. Immutable.
+    """The EtcdCluster's status.clusterID, to accept its data as the cluster's latest in the store. Immutable.
 
-    A rebuild then uses this data without asking, and earlier backups can expire. kubectl etcd accept sets this field.
+    A restore of the latest data then uses it, and earlier backups can expire. kubectl etcd accept sets this field.
     """
     helpers: HelperSpec = Field(default_factory=HelperSpec)
     """Customizations for the pods that save and delete the backup.
@@ -176,7 +176,7 @@ class EtcdBackup(CustomResource):
         plural="etcdbackups",
         short_names=("etcdbak",),
         columns=(
-            Column("Cluster", "string", ".spec.clusterRef.name", "Source EtcdCluster"),
+            Column("Cluster", "string", ".spec.clusterRef.name", "EtcdCluster to back up"),
             STATUS_COLUMN,
             Column("Size", "string", ".status.size", "Size of the snapshot"),
             Column("Revision", "integer", ".status.revision", "etcd revision"),

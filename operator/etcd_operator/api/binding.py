@@ -75,7 +75,7 @@ class KubeadmTarget(ApiModel):
     """A kubeadm control plane. A short-lived pod on each node edits the kube-apiserver static pod manifest."""
 
     kubeconfig_ref: KubeconfigReference
-    """Secret in the binding's namespace with an administrator kubeconfig for the target cluster. Credentials must be
+    """Secret in the binding's namespace with an administrator kubeconfig for the kubeadm cluster. Credentials must be
     embedded. Credential plugins and file references are not allowed.
     """
     node_selector: Annotated[dict[str, str], WithJsonSchema(_NODE_SELECTOR_SCHEMA)] = Field(
@@ -183,7 +183,7 @@ class ApiServerBindingSpec(ApiModel):
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule(
             "!has(self.helpers) || has(self.target.kubeadm)",
-            "may be set only with spec.target.kubeadm: other targets need no pod",
+            "may be set only with spec.target.kubeadm: other API servers need no helper pod",
             field_path=".helpers",
         ),
         Rule(
@@ -244,7 +244,7 @@ class ApiServerBindingSpec(ApiModel):
     that was created again with other data than the API server used in it.
     """
     allow_host_cluster: bool = False
-    """Allow the target to be the API server that the operator itself depends on."""
+    """Allow binding the API server that the operator itself depends on."""
     deletion_policy: Literal["Retain", "Revert"] = "Retain"
     """What happens when the binding is deleted. Retain leaves the API server unchanged. Revert reverts it to its
     original arguments.
@@ -258,12 +258,12 @@ class ApiServerBindingSpec(ApiModel):
     the restored objects. It never selects the pods of an EtcdCluster or a Job, or pods that have no workload.
     """
     helpers: HelperSpec | None = None
-    """Customizations for the pod that edits the manifest on each node of a kubeadm target. The pod runs as root in the
-    target cluster, so it inherits nothing from the EtcdCluster.
+    """Customizations for the pod that edits the manifest on each node of a kubeadm cluster. The pod runs as root in
+    that cluster, so it inherits nothing from the EtcdCluster.
     """
     stacked_etcd: Literal["Retain", "Retire"] = "Retain"
-    """What happens to the etcd static pods on the nodes of a kubeadm target. Retire stops them once all API servers use
-    the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd and keeps the data directory. Returning to
+    """What happens to the etcd static pods on the nodes of a kubeadm cluster. Retire stops them once all API servers
+    use the EtcdCluster: it moves etcd.yaml to /etc/kubernetes/external-etcd and keeps the data directory. Returning to
     Retain does not start them again.
     """
 
@@ -359,7 +359,7 @@ class ApiServerBindingStatus(ResourceStatus):
     """Observed state of the binding."""
 
     target: ShortText | None = None
-    """Short name of the target, such as deployment/kube-apiserver."""
+    """Short name of the API server, such as deployment/kube-apiserver."""
     phase: BindingPhase | None = None
     """Summary of the state. Pending: waiting for a check or a dependency. RollingOut: not all instances are updated and
     ready. Bound: all instances use the EtcdCluster. Manual: status.arguments is ready for you to apply. Degraded: a
@@ -372,7 +372,7 @@ class ApiServerBindingStatus(ResourceStatus):
     secret_name: ShortText | None = None
     """Name of the Secret in the binding's namespace that contains ca.crt, tls.crt and tls.key for the API server."""
     target_uid: Annotated[ShortText | None, Field(alias="targetUID")] = None
-    """UID of the target cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
+    """UID of the kubeadm cluster's kube-system namespace, recorded on first use. No other cluster can be bound."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
     """ID of the etcd cluster that has the API server's data. It follows restores, recoveries and migrations. If the
     EtcdCluster is created again with other data, the binding refuses it.

@@ -9,16 +9,16 @@ from etcd_operator.api.limits import ShortText, Truncated
 
 
 class StoredPoint(ApiModel):
-    """The last point that can be restored from a history or a backup."""
+    """The last point that can be restored from a timeline or a backup."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]
     """ID of the timeline."""
     last_time: Time
-    """Last time at which the history is known to have existed."""
+    """Last time at which the timeline is known to have existed."""
     time: Time
     """Time of the point."""
     backup: ShortText | None = None
-    """Name of the stored backup to start from. Omitted if the history has no usable backup."""
+    """Name of the base backup. Omitted if the timeline has no usable backup."""
     revision: int = 0
     """Revision of the point."""
     keys: int = 0
@@ -26,7 +26,7 @@ class StoredPoint(ApiModel):
     needs_replay: bool | None = None
     """Whether the point includes writes that were recorded after the backup."""
     inherited: bool | None = None
-    """Whether the history has stored nothing, so that the point is the one that it started with."""
+    """Whether the timeline has stored nothing, so that the point is the one that it started with."""
     may_be_drill: bool | None = None
     """Whether its data was recently copied from one Kubernetes cluster to another, as in a drill or a failover."""
 
@@ -40,10 +40,10 @@ class CatalogSummary(ApiModel):
     time: Time
     """Time when the operator received the summary."""
     histories: _Points | None = None
-    """The histories that have data and that no restore or acceptance has ended. Normally there is one."""
+    """The timelines that have data and that no restore or acceptance has ended. Normally there is one."""
     omitted_histories: int | None = None
-    """Number of further histories that are not listed."""
+    """Number of further timelines that are not listed."""
     held_backups: _Points | None = None
-    """Backups whose data the latest point of the only history may lack."""
+    """Backups whose data the latest point of the only timeline may lack."""
     other_cluster: ShortText | None = None
     """NAMESPACE/NAME of an EtcdCluster whose schedule has the same name and prefix, and that is no copy of this one."""

@@ -11,19 +11,19 @@ from etcd_operator.api.units import Duration
 
 
 class Continuous(ApiModel):
-    """Recording of every revision between the backups."""
+    """Continuous backup, which stores every revision between the backups."""
 
     enabled: bool = False
-    """Whether a pod records every revision in the store. A volume store must allow ReadWriteMany."""
+    """Whether a recorder pod writes every revision to the store. A PVC store must allow ReadWriteMany."""
     interval: Annotated[Duration, duration_between("1s", "5m", "10s")] = Duration("10s")
-    """How often new revisions are stored. A disaster can lose the writes of one interval."""
+    """How often new revisions are stored. It determines the recovery point objective (RPO)."""
 
 
 class RestoreWindow(ApiModel):
-    """A period in which every moment can be restored."""
+    """A recovery window: a period in which point-in-time recovery can reach any time."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]
-    """ID of the timeline. It is etcd's cluster ID in hexadecimal, unless the cluster runs on a copy of its volumes."""
+    """Timeline ID. It is etcd's cluster ID in hexadecimal, unless the cluster runs on a copy of its volumes."""
     start: Time
     """Earliest time that can be restored."""
     end: Time | None = None

@@ -53,8 +53,7 @@ class EtcdRestoreSpec(ApiModel):
     cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
     """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
-    Its spec, names, Services, certificates and clients do not change. Writes made after the backup are lost. Until the
-    next backup is complete, a rebuild may lack new writes or return earlier data, even with continuous backup.
+    Its spec, names, Services, certificates and clients do not change. Writes after the recovery point are lost.
     """
     from_: Annotated[InPlaceSource, Field(alias="from"), _IMMUTABLE]
     """Data to restore. Set one of backupRef, scheduleRef, store and beforeRestore. Immutable."""
@@ -159,7 +158,7 @@ class EtcdRestore(CustomResource):
         plural="etcdrestores",
         short_names=("etcdrestore",),
         columns=(
-            Column("Cluster", "string", ".status.cluster", "Target EtcdCluster"),
+            Column("Cluster", "string", ".status.cluster", "EtcdCluster to restore"),
             Column("Backup", "string", ".status.backup", "Selected backup"),
             STATUS_COLUMN,
             Column("Ready", "string", ".status.conditions[?(@.type=='Ready')].status", "Whether it has completed"),
@@ -188,7 +187,7 @@ class EtcdRestore(CustomResource):
         """Identity of the request. Unlike the UID, it stays the same when the object is recreated.
 
         The store is not included, because its address and credentials can change when the objects are moved. The IDs
-        of finished restores are stored on the volume claims, so changing this computation would repeat those restores.
+        of finished restores are stored on the PVCs, so changing this computation would repeat those restores.
         """
         source = self.spec.from_
         names = [

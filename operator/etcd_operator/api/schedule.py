@@ -48,7 +48,7 @@ class Retention(ApiModel):
     )
 
     keep_last: Annotated[int, Field(ge=1, le=10000)] | None = None
-    """Number of most recent successful backups to retain. The extra bases of spec.continuous do not count."""
+    """Number of most recent successful backups to retain. Extra base backups of spec.continuous do not count."""
     max_age: _ScheduleDuration | None = None
     """How long to retain backups, such as 336h for two weeks, measured back from the latest successful backup.
     Periods in which scheduled backups failed or were missed do not count, so nothing expires during an outage.
@@ -76,7 +76,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     store: Store
     """Storage for the backups. A new or changed store is tested at once."""
     continuous: Continuous = Field(default_factory=Continuous)
-    """Recording of every revision, which allows a restore to any moment in status.restoreWindows."""
+    """Continuous backup, which allows point-in-time recovery (PITR) within status.restoreWindows."""
     encryption: Encryption | None = None
     """Encrypts new backups. Existing backups keep their recipients. If omitted, backups are not encrypted."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
@@ -93,7 +93,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     starting_deadline: _ScheduleDuration | None = None
     """Maximum delay after the scheduled time before a run is skipped. If omitted, there is no deadline."""
     suspend: bool = False
-    """If true, no new backups start, and no revisions are recorded."""
+    """If true, no new backups start, and continuous backup stops."""
     max_backup_age: _ScheduleDuration | None = None
     """Maximum age of the latest successful backup. If exceeded, condition UpToDate is False and a metric reports it.
 
@@ -120,7 +120,7 @@ class BackupSummary(ApiModel):
     """A backup of the schedule's EtcdCluster."""
 
     name: ShortText
-    """Name of the backup. For a history that has no usable backup, the name of the folder of segments."""
+    """Name of the backup. For a timeline that has no usable backup, the name of the folder of segments."""
     time: Time
     """Time when the backup was taken."""
     size: Quantity | None = None
@@ -128,7 +128,7 @@ class BackupSummary(ApiModel):
     keys: int | None = None
     """Number of keys in the snapshot."""
     cluster_id: Annotated[ShortText | None, Field(alias="clusterID")] = None
-    """etcd's cluster ID in hexadecimal."""
+    """Timeline ID of the backup."""
 
 
 class ScheduleInternal(ApiModel):
@@ -160,15 +160,14 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """Most recent backup of the schedule that completed, passed verification, and is not known to be missing."""
     held_backups: Annotated[tuple[BackupSummary, ...], Truncated(8), Field(json_schema_extra=ATOMIC)] | None = None
     """Backups whose data the cluster may lack, because most keys were deleted, or because they belong to another
-    history in the store. They need not have an EtcdBackup. The best one or two are listed for each etcd cluster ID,
-    and before each loss of most keys or rollback of the volumes. While this is set, no backup expires.
+    timeline in the store. They need not have an EtcdBackup. While this is set, no backup expires.
     """
     restore_windows: (
         Annotated[tuple[RestoreWindow, ...], Truncated(MAX_RESTORE_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
     ) = None
-    """The periods to which spec.continuous allows a restore, oldest first. Only the latest 32 are listed."""
+    """The recovery windows of continuous backup, oldest first. Only the latest 32 are listed."""
     last_replay_test: ReplayTest | None = None
-    """Result of the latest test of the recorded revisions. See spec.verify."""
+    """Result of the latest replay test of continuous backup. See spec.verify."""
     size_trend: ShortText | None = None
     """Recent change in snapshot size, such as +12% in 7d."""
     internal: ScheduleInternal = Field(default_factory=ScheduleInternal)
@@ -193,7 +192,7 @@ class EtcdBackupSchedule(CustomResource):
         plural="etcdbackupschedules",
         short_names=("etcdsched",),
         columns=(
-            Column("Cluster", "string", ".spec.clusterRef.name", "Source EtcdCluster"),
+            Column("Cluster", "string", ".spec.clusterRef.name", "EtcdCluster to back up"),
             Column("Schedule", "string", ".spec.schedule", "Cron expression"),
             STATUS_COLUMN,
             Column("Last Backup", "date", ".status.lastBackup.time", "Time of last success"),

@@ -38,7 +38,7 @@ def is_latest_source(path: str) -> str:
 
 
 class Source(ApiModel):
-    """The data to restore: a place, and optionally a point. Without a point, it is the latest data in that place."""
+    """The data to restore: a location, and optionally a recovery point. The default is the latest data there."""
 
     rules: ClassVar[tuple[Rule, ...]] = (exactly_one_of("backupRef", "scheduleRef", "store"), *_POINT_RULES)
 
@@ -51,12 +51,12 @@ class Source(ApiModel):
     name: BackupName | None = None
     """Name of a stored backup, which is that of the EtcdBackup that created it.
 
-    With time or revision, the restore starts from this backup and adds the writes that were recorded after it.
+    With time or revision, this is the base backup onto which the later writes are replayed.
     """
     snapshot: SnapshotFile | None = None
     """A snapshot file in store to import, instead of a backup that this operator created."""
     time: Time | None = None
-    """Restore all writes up to this time, such as 2026-01-31T14:02:00Z. It requires continuous backup."""
+    """Time for a point-in-time recovery, such as 2026-01-31T14:02:00Z. It requires continuous backup."""
     # Helm and the API server read the limit as a float, which is exact up to this value.
     revision: Annotated[int, Field(ge=1, le=2**53)] | None = None
     """Restore all writes up to and including this etcd revision."""

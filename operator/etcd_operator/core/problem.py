@@ -30,6 +30,11 @@ def sentences(*parts: str | None) -> str:
     return " ".join(dict.fromkeys(text if text.endswith((".", "?", "!")) else f"{text}." for text in texts))
 
 
+def count_of(count: int, noun: str) -> str:
+    """Return a count with its noun: "1 key" or "2 keys"."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
 def list_names(names: Sequence[str], *, limit: int = 5) -> str:
     """Join at most `limit` names for a message, and count the rest: "a, b and 3 more"."""
     omitted = len(names) - limit

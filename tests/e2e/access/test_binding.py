@@ -374,7 +374,7 @@ def test_recreated_cluster_waits_for_consent_while_an_api_server_would_reconnect
         installed.apply(*server.manifests(replicas=1))
         binding = Binding(cluster=installed, namespace=namespace)
         binding.apply(allowDifferentData=True)
-        binding.wait_reason("Bound", "1 of 1 instances", timeout=ROLLOUT_TIMEOUT_SECONDS)
+        binding.wait_reason("Bound", "1 of 1 instance is ready", timeout=ROLLOUT_TIMEOUT_SECONDS)
         installed.delete("apiserverbindings", namespace, "hosted")
         etcd.delete()
         installed.kubectl("-n", namespace, "delete", "pvc", "--all")

@@ -193,7 +193,7 @@ def test_namespace_is_deleted_and_applied_again(etcd: Etcd, s3: S3Server) -> Non
         plane.delete_namespace()
     plane.apply()
     message = plane.wait_for_schedule("Degraded")["message"]
-    command = re.search(rf"Cluster ID {lost_id}[^`]*`([^`]+)`", message)
+    command = re.search(rf"Timeline {lost_id}[^`]*`([^`]+)`", message)
     assert command, message
     plane.controllers = controller_pods(plane.server)
     plane.run(command[1])

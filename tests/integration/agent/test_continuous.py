@@ -409,7 +409,7 @@ async def test_replay_never_joins_the_histories_of_a_rolled_back_volume(lab: Lab
             await lab.back_up()
     async with lab.recording(tag_key="d2"):  # It cannot check the tags of its predecessor.
         await lab.wait_until_stored()
-    assert "another history" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
+    assert "another timeline" in await refusal(lab, Target(), ErrorCode.SEGMENT_DAMAGED)
 
 
 async def wait_for_divergence(recorder: Recorder) -> str:

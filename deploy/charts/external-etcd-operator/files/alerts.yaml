@@ -223,7 +223,7 @@ groups:
     annotations:
       summary: An etcd cluster may lack data that its backup store has.
       description: >-
-        Most keys were deleted, or the store has another history. No backup of EtcdBackupSchedule {{ $labels.schedule }} expires.
+        Retention of EtcdBackupSchedule {{ $labels.schedule }} is paused until you restore that data or accept its loss.
         Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
 
   # The metric is absent during a hibernation. The threshold allows for the longest interval, which is 5 minutes.
@@ -236,9 +236,9 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: The latest etcd writes may not be restorable.
+      summary: Continuous backup of an etcd cluster is lagging.
       description: >-
-        A disaster could lose more than five minutes of writes.
+        The RPO of EtcdBackupSchedule {{ $labels.schedule }} exceeds five minutes.
         Run: kubectl describe etcdbackupschedule {{ $labels.schedule }} -n {{ $labels.etcd_namespace }}
 
   # A restart of the recorder leaves a gap of seconds.
@@ -254,9 +254,9 @@ groups:
     labels:
       severity: info
     annotations:
-      summary: A recent period cannot be restored to a point in time.
+      summary: The recovery window of an etcd cluster has a gap.
       description: >-
-        EtcdBackupSchedule {{ $labels.schedule }} is recording again.
+        Continuous backup of EtcdBackupSchedule {{ $labels.schedule }} has resumed, but cannot restore the time in between.
         Run: kubectl etcd backups {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
   # The threshold is half of the renewal period, so it also suits short-lived certificates.
@@ -309,7 +309,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: The source of a migration has been fenced for 15 minutes, and the target is not open.
+      summary: The source of a migration has been fenced for 15 minutes, and the target rejects writes.
       description: >-
         Clients of the source of EtcdMigration {{ $labels.etcd_namespace }}/{{ $labels.migration }} may be unable to write.
         Run: kubectl describe etcdmigration {{ $labels.migration }} -n {{ $labels.etcd_namespace }}

@@ -74,7 +74,7 @@ async def _wait_for_point(query: Query, store: BackupStore) -> Point:
 
 
 async def wait_for_next_segment() -> None:
-    print("Waiting for the recorder to store the target time.", flush=True)
+    print("Waiting for the recorder to store the requested time.", flush=True)
     await asyncio.sleep(POLL_SECONDS)
 
 

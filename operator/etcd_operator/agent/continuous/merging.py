@@ -75,7 +75,7 @@ async def merge_segments(
         # The base has the bytes that etcd sent, so it must not be reported as damaged.
         raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False) from error
     except DivergedError as error:
-        cause = f"Revision {error.revision} does not continue the history of backup {manifest.name}."
+        cause = f"Revision {error.revision} does not continue the timeline of backup {manifest.name}."
         raise AgentError(
             ErrorCode.SEGMENT_DAMAGED, f"{cause} {_describe_base_point(manifest)}", retryable=False
         ) from None
@@ -153,7 +153,7 @@ class _FirstPass:
         await self.add(parent, origin.parent_revision)
         checksum = await asyncio.to_thread(planner.compute_keys_checksum)
         if (planner.revision, checksum) != (origin.parent_revision, origin.checksum):
-            cause = f"Cluster ID {branch.timeline_id} started with other writes than those that the store has."
+            cause = f"Timeline {branch.timeline_id} started with other writes than those that the store has."
             raise await parent.give_up(Unusable(cause), planner.revision)
         planner.bump(origin.revision)
         self._fingerprints = array("Q", [fingerprint_of((), (), planner.keys)])
@@ -209,7 +209,7 @@ class _FirstPass:
 
 def _another_history(stored: StoredSegment, nearest_revision: int) -> AgentError:
     return cannot_replay(
-        f"Segment {stored} has another history, as after a rollback of etcd's volumes.", nearest_revision
+        f"Segment {stored} is from another timeline, as when etcd's volumes were reverted.", nearest_revision
     )
 
 

@@ -208,7 +208,9 @@ class Recorder:
 
     def _divergence_error(self, cutter: Cutter) -> EtcdError:
         cause = f"it no longer has the recorded revision {cutter.last_revision}, as after a rollback of its volumes"
-        return EtcdError(ErrorKind.OTHER, f"{cause}. Recording resumes when the operator has started a new timeline")
+        return EtcdError(
+            ErrorKind.OTHER, f"{cause}. Continuous backup resumes when the operator has started a new timeline"
+        )
 
     def _recording_with_pending(self) -> Recording:
         assert self._recording is not None
@@ -290,7 +292,7 @@ class Recorder:
         if change.revision == cutter.last_revision + 1:  # etcd has reused the last revision.
             self._diverged_timeline = cutter.timeline
             raise self._divergence_error(cutter)
-        raise EtcdError(ErrorKind.COMPACTED, f"revision {change.revision} does not continue the recorded history")
+        raise EtcdError(ErrorKind.COMPACTED, f"revision {change.revision} does not continue the recorded timeline")
 
     async def _confirm_forever(
         self, reader: HistoryReader, cluster_id: int, cutter: Cutter, has_advanced: asyncio.Event

@@ -66,7 +66,9 @@ def evaluate_backup(observed: Observation, problem: Problem | None) -> BackupRep
         cause = observed.failure_cause
         if _backup_details(observed) and not observed.failed_permanently:
             return _report_completion(observed, test_restore_error=cause)
-        message = f"The backup failed and will not be retried: {cause} Any data that it wrote remains in the store."
+        message = f"The backup failed and will not be retried: {cause}"
+        if observed.backup.status.size:
+            message += " Any data that it wrote remains in the store."
         if observed.has_etcd_error:
             message += f" To check the members, run `kubectl etcd status {observed.backup.spec.cluster_ref.name}`."
         return BackupReport("Failed", BackupReason.FAILED, message)
@@ -143,33 +145,42 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     """Report a complete backup. `test_restore_error` explains why a requested test restore could not run."""
     details = _backup_details(observed)
     reason = BackupReason.SAVED
-    sentences = [
-        f"Saved revision {details['revision']} from member {details['member']}.",
-        _VERIFICATION_MESSAGES[details["verified"]],
-    ]
+    parts = [_describe_origin(observed, details), _VERIFICATION_MESSAGES[details["verified"]]]
     if details["encrypted"]:
-        sentences.append("The backup is encrypted.")
+        parts.append("The backup is encrypted.")
     if details["locked_until"]:
-        sentences.append(f"The store locks it until {details['locked_until']:%Y-%m-%d %H:%M} UTC.")
+        parts.append(f"The store locks it until {details['locked_until']:%Y-%m-%d %H:%M} UTC.")
     if test_restore_error:
         reason = BackupReason.RESTORE_NOT_TESTED
-        sentences.append(f"The test restore could not run: {test_restore_error}")
+        parts.append(f"The test restore could not run: {test_restore_error}")
     if details["warning"] in _WARNINGS:
         reason, warning = _WARNINGS[details["warning"]]
-        sentences.append(warning)
-    if details["accepted"]:
-        sentences.append("The data is accepted in place of all that the store had of this cluster.")
-    elif cluster_id := observed.backup.spec.accept_cluster_id:
-        sentences.append(
-            f"The data was not accepted, because that requires a new snapshot of cluster ID {cluster_id}, with a "
-            "quorum and without a CORRUPT alarm."
-        )
+        parts.append(warning)
+    parts.append(_describe_acceptance(observed, details))
     if observed.is_adopted:
-        sentences[0] = f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
-        sentences.append("No new snapshot was taken. To take one, use a different name.")
+        parts.append("No new snapshot was taken. To take one, use a different name.")
+    if observed.is_adopted and observed.backup.spec.deletion_policy == "Delete":
         consent = f"{OWNS_STORED_BACKUP}={observed.backup.metadata.uid}"
-        sentences.append(f"The deletionPolicy Delete applies only with the annotation {consent}.")
-    return BackupReport("Completed", reason, " ".join(sentences))
+        parts.append(f"The deletionPolicy Delete applies only with the annotation {consent}.")
+    return BackupReport("Completed", reason, sentences(*parts))
+
+
+def _describe_origin(observed: Observation, details: Mapping[str, Any]) -> str:
+    if observed.is_adopted:
+        return f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
+    return f"Saved revision {details['revision']} from member {details['member']}."
+
+
+def _describe_acceptance(observed: Observation, details: Mapping[str, Any]) -> str:
+    """Report the outcome of spec.acceptClusterID, or return "" if that is not set."""
+    if details["accepted"]:
+        return "The data is accepted as the cluster's latest, so its earlier backups can expire."
+    cluster_id = observed.backup.spec.accept_cluster_id
+    if not cluster_id:
+        return ""
+    if cluster_id != details["cluster_id"]:
+        return f"The data was not accepted, because it has cluster ID {details['cluster_id']} instead of {cluster_id}."
+    return "The data was not accepted, because that requires a new snapshot of a healthy cluster."
 
 
 def _current_activity(observed: Observation) -> tuple[str, str]:

@@ -42,7 +42,7 @@ from etcd_operator.runtime.controller import BaseController, Context, Key, Memor
 
 #: Poll intervals during a rollout, when first blocked, and in steady state.
 ROLLOUT_POLL_SECONDS, BLOCKED_POLL_SECONDS, STEADY_POLL_SECONDS = 1.0, 5.0, 10.0
-#: Poll interval for an unreachable target cluster. Each attempt occupies a worker for several seconds.
+#: Poll interval for an unreachable kubeadm cluster. Each attempt occupies a worker for several seconds.
 UNREACHABLE_POLL_SECONDS = 30.0
 #: Scales the steady poll interval with the number of bindings.
 STEADY_POLL_SECONDS_PER_BINDING = 0.1
@@ -51,7 +51,7 @@ STEADY_POLL_SECONDS_PER_BINDING = 0.1
 MIN_WATCHED_SECONDS, WATCHED_SECONDS_PER_BINDING = 60.0, 2.0
 #: How long to reuse a data comparison that blocks the change.
 COMPARISON_TTL_SECONDS = 60.0
-#: How long to retry Forbidden errors from the target cluster during deletion. Each step restarts an API server, and an
+#: How long to retry Forbidden errors from the kubeadm cluster during deletion. Each step restarts an API server, and an
 #: API server that has just started has not loaded its RBAC rules yet.
 FORBIDDEN_GRACE_SECONDS = 120.0
 #: How long the agents or API servers of a migration may fail to respond before ReadyForCutover becomes False.
@@ -79,7 +79,7 @@ class BindingMemory(Memory):
     drift: DriftHistory = field(default_factory=DriftHistory)
     #: The last data comparison as (time, whether the API server was stopped, result).
     comparison: tuple[float, bool, Comparison | None] = (0.0, False, None)
-    #: When the target cluster of the terminating binding started to return Forbidden.
+    #: When the kubeadm cluster of the terminating binding started to return Forbidden.
     forbidden_since: float | None = None
     #: Since when an agent or the API server of a migration has not responded.
     unresponsive_since: float | None = None

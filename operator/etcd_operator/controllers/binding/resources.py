@@ -81,7 +81,7 @@ def agent_pod(
 
 
 def _with_hold(pod: Manifest, digest: str) -> Manifest:
-    """Add a container that outlives the agent. The target cluster may delete a completed pod before the next poll."""
+    """Add a container that outlives the agent. The kubeadm cluster may delete a completed pod before the next poll."""
     containers = pod["spec"]["containers"]
     hold = {**containers[0], "name": "hold", "command": [*AGENT_COMMAND, "hold", digest], "volumeMounts": []}
     return {**pod, "spec": {**pod["spec"], "containers": [*containers, hold]}}

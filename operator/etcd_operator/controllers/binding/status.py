@@ -55,7 +55,7 @@ from etcd_operator.core.kube.conditions import (
 )
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.pki.inspection import certificate_digest
-from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, list_names, sentences
+from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, count_of, sentences
 
 _READY_PHASES = ("Bound", "Manual")
 
@@ -79,39 +79,65 @@ def _evaluate(
     pending: bool,
     note: str,
 ) -> _Report:
-    ready, total = _count_instances(observed, instances)
     if problem is not None:
-        # With TargetConflict, the instances are bound by the other binding.
-        is_bound = desired and total and ready == total and problem.reason != Reason.TARGET_CONFLICT
-        is_bound = is_bound and all(instance.bound and instance.verified for instance in instances if instance.ready)
-        bound: Status = "True" if is_bound and not has_other_data(observed) else "False"
         phase: BindingPhase = "Pending" if problem.transient else "Degraded"
+        bound = _bound_despite(problem, observed, instances) if desired else "False"
         return _Report(phase, "Unknown" if observed.unreachable else bound, problem.reason, problem.message)
     if observed.binding.spec.target.manual is not None:
         message = "Configure the API server with status.arguments and the files of the Secret in status.secretName."
         return _Report("Manual", "Unknown", Reason.MANUAL, message)
-    cluster = " and ".join(map(cluster_name, observed.requested_clusters))
-    progress = f"{ready} of {total} instances are ready and use {cluster}."
-    if overdue := sorted(observed.leases.overdue):
-        message = (
-            f"Pod {list_names(overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
-            f" {cluster_name(observed)}, so it may use another etcd. Check that its image passes"
-            " the arguments to kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
-        )
-        return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
+    if observed.leases.overdue:
+        return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, _describe_overdue_leases(observed))
+    progress = _describe_instances(observed, instances)
     if any(instance.bound and not instance.ready for instance in instances) and (outage := _describe_outage(observed)):
         return _Report("Degraded", "False", Reason.CLUSTER_NOT_READY, sentences(progress, outage))
-    is_settled = (not pending or _stays_bound(observed, desired)) and not _may_write_to_previous_etcd(observed)
-    if is_settled and ready == total and all(instance.bound and instance.verified for instance in instances):
-        message = progress if total else f"The API server is scaled to 0. It will use {cluster} when it starts."
-        return _Report("Bound", "True", Reason.BOUND, sentences(message, note, describe_disagreement(observed)))
-    if pending and desired and observed.workload is not None and _is_checking(observed, desired):
-        message = f"Checking {cluster} before changing {target_name(observed.binding)}."
+    if _are_all_bound(observed, instances) and _is_settled(observed, desired, pending=pending):
+        _, total = _count_instances(observed, instances)
+        if total == 0:
+            progress = f"The API server is scaled to 0. It will use {_clusters(observed)} when it starts."
+        return _Report("Bound", "True", Reason.BOUND, sentences(progress, note, describe_disagreement(observed)))
+    if pending and _is_checking(observed, desired):
+        message = f"Checking {_clusters(observed)} before changing {target_name(observed.binding)}."
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
-    if not detail and _may_write_to_previous_etcd(observed):
-        detail = "Waiting for the pods that use the previous etcd to stop. If this lasts, check their nodes."
     return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
+
+
+def _bound_despite(problem: Problem, observed: Observation, instances: tuple[InstanceStatus, ...]) -> Status:
+    """Return whether the API servers use the EtcdCluster although the binding has a problem."""
+    # With TargetConflict, the instances are bound by the other binding.
+    if problem.reason == Reason.TARGET_CONFLICT or has_other_data(observed):
+        return "False"
+    ready, total = _count_instances(observed, instances)
+    is_verified = all(instance.bound and instance.verified for instance in instances if instance.ready)
+    return "True" if ready == total > 0 and is_verified else "False"
+
+
+def _are_all_bound(observed: Observation, instances: tuple[InstanceStatus, ...]) -> bool:
+    ready, total = _count_instances(observed, instances)
+    return ready == total and all(instance.bound and instance.verified for instance in instances)
+
+
+def _is_settled(observed: Observation, desired: EtcdClientConfig | None, *, pending: bool) -> bool:
+    return (not pending or _stays_bound(observed, desired)) and not _may_write_to_previous_etcd(observed)
+
+
+def _clusters(observed: Observation) -> str:
+    return " and ".join(map(cluster_name, observed.requested_clusters))
+
+
+def _describe_instances(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
+    ready, total = _count_instances(observed, instances)
+    state = "is ready and uses" if ready == 1 else "are ready and use"
+    return f"{ready} of {count_of(total, 'instance')} {state} {_clusters(observed)}."
+
+
+def _describe_overdue_leases(observed: Observation) -> str:
+    return (
+        f"Pod {min(observed.leases.overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
+        f" {cluster_name(observed)}, so it may use another etcd. Check that its image passes the arguments to"
+        " kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
+    )
 
 
 def _describe_outage(observed: Observation) -> str:
@@ -163,8 +189,10 @@ def _with_incident(observed: Observation, report: _Report, incident: StrayWrites
     return replace(report, phase="Degraded", reason=reason, message=message)
 
 
-def _is_checking(observed: Observation, desired: EtcdClientConfig) -> bool:
+def _is_checking(observed: Observation, desired: EtcdClientConfig | None) -> bool:
     """Whether the checks before a change are still running: the arguments are neither published nor in use."""
+    if desired is None or observed.workload is None:
+        return False
     previous = observed.binding.status
     is_published = previous.arguments == desired.arguments and all(
         condition.reason != Reason.CHECKING for condition in previous.conditions
@@ -343,7 +371,7 @@ def _condition_states(report: _Report, selector_problem: str = "") -> Iterator[C
     elif selector_problem and is_ready:
         yield ConditionState("Degraded", "True", Reason.CONTROLLERS_NOT_FOUND, selector_problem)
     else:
-        yield ConditionState("Degraded", "False", Reason.AS_EXPECTED, "No problem needs attention.")
+        yield ConditionState("Degraded", "False", Reason.AS_EXPECTED, "")
 
 
 def status_events(observed: Observation, status: ApiServerBindingStatus) -> list[Event]:
@@ -418,7 +446,7 @@ def _certificate(observed: Observation) -> str | None:
 
 
 def _target_uid(observed: Observation, problem: Problem | None) -> str | None:
-    """Return the target cluster's UID, which is recorded with the first arguments and never changes."""
+    """Return the kubeadm cluster's UID, which is recorded with the first arguments and never changes."""
     observed_uid = observed.control_plane.uid if observed.control_plane and problem is None else None
     return observed.binding.status.target_uid or observed_uid
 
@@ -430,7 +458,15 @@ def _count_instances(observed: Observation, pods: tuple[InstanceStatus, ...]) ->
 
 
 def _rollout_detail(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
-    """Describe the first bound pod that is not ready or not verified, or else why pods are outdated or missing."""
+    """Say what the binding waits for, or return "" if that is unknown."""
+    detail = _describe_bound_pods(observed, instances) or _describe_outdated_pods(observed, instances)
+    if not detail and _may_write_to_previous_etcd(observed):
+        return "Waiting for the pods that use the previous etcd to stop. If this lasts, check their nodes."
+    return detail
+
+
+def _describe_bound_pods(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
+    """Describe the first pod that has the new arguments, but is not ready or not verified."""
     for instance in instances:
         if instance.bound and not instance.ready:
             pod = next(pod for pod in observed.pods if pod.name == instance.name)
@@ -439,7 +475,11 @@ def _rollout_detail(observed: Observation, instances: tuple[InstanceStatus, ...]
         if instance.bound and not instance.verified:
             error = observed.leases.error
             cause = f" Cannot read the leases ({error}). Check that the operator can reach etcd." if error else ""
-            return f"Waiting for pod {instance.name} to renew its lease there.{cause}"
+            return f"Waiting for pod {instance.name} to renew its lease in etcd.{cause}"
+    return ""
+
+
+def _describe_outdated_pods(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
     outdated = [instance for instance in instances if not instance.bound]
     # Unless its policy is Parallel, a StatefulSet replaces no pod until all are ready (k8s.io/kubernetes,
     # pkg/controller/statefulset/stateful_set_control.go). An API server without its etcd never becomes ready.
@@ -448,7 +488,7 @@ def _rollout_detail(observed: Observation, instances: tuple[InstanceStatus, ...]
     if stuck and is_ordered and observed.binding.spec.target.stateful_set:
         return f"The StatefulSet replaces no pod until all are ready. Delete these outdated pods: {stuck}."
     names = ", ".join(instance.name for instance in outdated)
-    return sentences(names and f"These pods are outdated: {names}.", _rollout_advice(observed, instances))
+    return sentences(names and f"Outdated pods: {names}.", _rollout_advice(observed, instances))
 
 
 def _rollout_advice(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
@@ -456,12 +496,12 @@ def _rollout_advice(observed: Observation, instances: tuple[InstanceStatus, ...]
     workload, target = observed.workload, target_name(observed.binding)
     if workload is None:
         without_pod = [node.name for node in observed.nodes if node.api_server is None]
-        return f"Node {list_names(without_pod)} has no API server pod. Check its kubelet." if without_pod else ""
+        return f"Node {without_pod[0]} has no API server pod. Check its kubelet." if without_pod else ""
     has_outdated = not all(instance.bound for instance in instances)
     if not has_outdated and len(instances) >= workload.replicas:
         return ""
     if workload.spec.get("paused"):
-        return f"The rollout is paused. Run `kubectl rollout resume {target}`."
+        return f"The Deployment is paused. Run `kubectl rollout resume {target}`."
     if (failure := workload.condition("ReplicaFailure")).status == "True":
         cause = failure.message[:MAX_CAUSE_CHARACTERS]
         return sentences(f"Cannot create a pod: {cause}", "Adjust that quota or policy, or the pod template.")
@@ -472,7 +512,7 @@ def _rollout_advice(observed: Observation, instances: tuple[InstanceStatus, ...]
         return f"The update strategy of {target} has a partition. Lower it to 0."
     if has_outdated and _is_rollout_complete(observed):
         return "Check whether an admission webhook changes their arguments."
-    return f"If the rollout makes no progress, run `kubectl describe {target}`."
+    return f"If the pods are not updated, run `kubectl describe {target}`."
 
 
 def _is_rollout_complete(observed: Observation) -> bool:

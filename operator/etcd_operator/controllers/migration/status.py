@@ -7,7 +7,6 @@ from etcd_operator.controllers.migration.plan.record import lift_command
 from etcd_operator.controllers.migration.plan.steps import Plan
 from etcd_operator.controllers.migration.resources import attempt_name
 from etcd_operator.controllers.migration.state import Observation, deadline_of, has_other_alarm, may_be_fenced
-from etcd_operator.core.continuous.branches import FIRST_BACKUP_WARNING
 from etcd_operator.core.kube.conditions import ConditionState, Event, conditions, find_condition, transition_events
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.migration.reasons import MigrationReason
@@ -29,9 +28,6 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     description = _describe_phase(observed, status, plan)
     progress = (observed.pod_progress or observed.pod_setup) if status.phase == observed.status.phase else None
     message = sentences(*description, str(progress or ""), plan.waiting, plan.problem.message if plan.problem else "")
-    is_lifting = status.phase == "Canceling" and may_be_fenced(status) and not status.opened_at
-    # The command clears every alarm, which can include the fence of another migration.
-    can_lift_by_hand = status.phase in _FENCED_PHASES or (is_lifting and not has_other_alarm(attempt))
     states = (
         _preflight_condition(status),
         _fenced_condition(status),
@@ -42,7 +38,7 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
         "observed_generation": migration.metadata.generation,
         "message": message,
         "expires_at": deadline_of(migration, attempt) if status.phase in _FENCED_PHASES else None,
-        "lift_fence_command": lift_command(observed, status.source) if can_lift_by_hand and status.source else None,
+        "lift_fence_command": _safe_lift_command(observed, status),
         "binding": observed.binding.metadata.name if observed.binding and status.phase != "Canceled" else None,
         "restore": attempt_name(migration, attempt) if attempt and observed.restore else None,
         "conditions": conditions(states, status.conditions, generation=migration.metadata.generation, at=observed.at),
@@ -50,6 +46,14 @@ def build_status(observed: Observation, plan: Plan) -> EtcdMigrationStatus:
     if observed.unreadable:
         derived |= {"binding": status.binding, "restore": status.restore}
     return status.model_copy(update=derived)
+
+
+def _safe_lift_command(observed: Observation, status: EtcdMigrationStatus) -> str | None:
+    """Return the command that lifts the source's fence, while running it loses no data."""
+    is_lifting = status.phase == "Canceling" and may_be_fenced(status) and not status.opened_at
+    # The command clears every alarm, which can include the fence of another migration.
+    is_safe = status.phase in _FENCED_PHASES or (is_lifting and not has_other_alarm(status.attempt))
+    return lift_command(observed, status.source) if is_safe and status.source else None
 
 
 def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Plan) -> Iterator[str]:
@@ -60,11 +64,10 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
         case "Blocked":
             yield from (blocker.message for blocker in status.blockers[:3])
         case "ReadyForCutover":
-            yield f"The checks passed. A cutover stops all writes for an estimated {status.estimated_downtime}."
-            yield "Busy nodes and slow volumes extend this time."
-            yield FIRST_BACKUP_WARNING
+            downtime = f"an estimated {status.estimated_downtime}, or longer with busy nodes or slow volumes"
+            yield f"The checks passed. A cutover stops all writes for {downtime}."
             if observed.migration.spec.confirm not in (None, status.cutover_id):
-                yield "The value of spec.confirm is not that of status.cutoverID."
+                yield "spec.confirm does not match status.cutoverID."
             yield f"Review status.warnings, then {_describe_confirmation(observed, status)}."
         case "Preparing":
             yield "Preparing the cutover. The source still accepts writes."
@@ -86,7 +89,7 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
             yield f"{target} accepts writes. Do not lift the source's fence."
         case "Completed":
             yield f"{target} has the data and accepts writes."
-            yield "The operator leaves the fence on the source, which still serves stale reads."
+            yield "The source rejects writes, but still serves stale reads."
             yield _describe_next_action(observed)
         case "Canceling" | "Canceled":
             yield from _describe_cancellation(observed, status)
@@ -115,7 +118,7 @@ def _describe_cancellation(observed: Observation, status: EtcdMigrationStatus) -
     if not may_be_fenced(status):
         yield "The source's fence is lifted." if attempt.lifted_at else "The source was not fenced."
     if status.phase == "Canceled" and observed.cluster is None and attempt.copy_started_at is not None:
-        yield "Retained volumes of the target may have a fenced copy. Delete them before you recreate the target."
+        yield "Retained PVCs of the target may have a fenced copy. Delete them before you recreate the target."
     if status.phase == "Canceled":
         yield f"To try again, {_describe_confirmation(observed, status)}."
 
@@ -141,7 +144,7 @@ def _preflight_condition(status: EtcdMigrationStatus) -> ConditionState:
         return ConditionState("PreflightPassed", "False", status.blockers[0].reason, status.blockers[0].message)
     has_copied = status.attempt is not None and status.attempt.copy_started_at is not None
     if status.phase == "ReadyForCutover" or (has_copied and status.phase not in _PREFLIGHT_PHASES):
-        return ConditionState("PreflightPassed", "True", MigrationReason.AS_EXPECTED, "The checks found no blocker.")
+        return ConditionState("PreflightPassed", "True", MigrationReason.AS_EXPECTED, "")
     return ConditionState("PreflightPassed", "Unknown", "Checking", "The checks have not finished.")
 
 
@@ -164,7 +167,7 @@ def _fenced_condition(status: EtcdMigrationStatus) -> ConditionState:
 
 def _degraded_condition(problem: Problem | None) -> ConditionState:
     if problem is None:
-        return ConditionState("Degraded", "False", MigrationReason.AS_EXPECTED, "No action is required.")
+        return ConditionState("Degraded", "False", MigrationReason.AS_EXPECTED, "")
     return ConditionState("Degraded", "True", problem.reason, problem.message)
 
 

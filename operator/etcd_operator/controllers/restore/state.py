@@ -63,7 +63,7 @@ class Observation:
 
     @property
     def cluster_name(self) -> str:
-        """The name of the target EtcdCluster, which may not exist."""
+        """The name of the EtcdCluster, which may not exist."""
         return self.restore.spec.cluster_ref.name
 
     @property
@@ -201,8 +201,8 @@ def read_restore_request(cluster: EtcdCluster | None) -> RestoreRequest | None:
 def other_restore_ids(cluster: EtcdCluster, own_id: str) -> tuple[str, ...]:
     """Return the IDs of other restores that are requested or in progress on the EtcdCluster."""
     request, progress = read_restore_request(cluster), cluster.status.restore
-    # A restore whose request was withdrawn blocks others only until its cutover. After that, it would block them
-    # forever if the restored cluster never reached a quorum.
+    # A restore whose request was withdrawn blocks others only until the members restart. After that, it would block
+    # them forever if the restored cluster never reached a quorum.
     in_progress = progress is not None and progress.phase == "Stopping"
     request_ids = (request.id if request else "", progress.id if progress and in_progress else "")
     return tuple(request_id for request_id in dict.fromkeys(request_ids) if request_id and request_id != own_id)

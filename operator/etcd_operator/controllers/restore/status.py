@@ -1,7 +1,9 @@
 """Computes the status of an EtcdRestore from one observation and the problem that blocks it, if any."""
 
+from dataclasses import dataclass
+
 from etcd_operator.api.base import Condition
-from etcd_operator.api.cluster.restore import RESTORE_ABANDONED
+from etcd_operator.api.cluster.restore import RESTORE_ABANDONED, RestoreProgress
 from etcd_operator.api.restore import FINISHED_RESTORE_PHASES, SAFETY_SNAPSHOT_LABEL, EtcdRestoreStatus, RestoreSource
 from etcd_operator.api.units import Quantity
 from etcd_operator.controllers.restore.state import Observation
@@ -22,44 +24,39 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.EXPIRED: "Failed",
     RestoreReason.ALREADY_FINISHED: "Skipped",
 }
+#: The phases in which the members have not restarted with the restored data.
+_EXPIRING_PHASES = ("Pending", "Snapshotting", "Staging", "Stopping")
+
+
+@dataclass(frozen=True, slots=True)
+class _Report:
+    """The phase, with the reason and message for the conditions. A blocked restore needs the user to act."""
+
+    phase: str
+    reason: str
+    message: str
+    is_blocked: bool
 
 
 def build_status(observed: Observation, problem: Problem | None) -> EtcdRestoreStatus:
     """Build the status of an unfinished restore."""
-    previous = observed.restore.status
-    progress = observed.progress
-    snapshot = previous.safety_snapshot
-    if observed.snapshot:
-        snapshot = observed.snapshot.metadata.name if observed.snapshot.status.phase != "Failed" else None
-    if problem:
-        phase = _phase_for(observed, problem)
-        reason = problem.reason
-        message = problem.message
-        is_blocked = not problem.transient
-    else:
-        phase = reason = progress.phase if progress else "Pending"
-        message = _progress_message(observed, snapshot)
-        if progress and phase in FINISHED_RESTORE_PHASES:
-            message = sentences(message, progress.warning)
-        is_blocked = bool(progress and progress.error)
-        if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
-            message = failure
-            is_blocked = True
-    source = None if phase == "Skipped" else _source(observed)
+    report = _report_problem(observed, problem) if problem else _report_progress(observed)
+    source = None if report.phase == "Skipped" else _source(observed)
+    completed_at = observed.progress.since if observed.progress and report.phase == "Completed" else None
     return EtcdRestoreStatus(
         observed_generation=observed.restore.metadata.generation,
-        phase=phase,
-        message=message,
+        phase=report.phase,
+        message=report.message,
         cluster=observed.cluster_name,
         cluster_id=observed.requested_cluster_id,
         for_migration=observed.restore.is_for_migration or None,
-        expires_at=observed.expires_at if phase in ("Pending", "Snapshotting", "Staging", "Stopping") else None,
+        expires_at=observed.expires_at if report.phase in _EXPIRING_PHASES else None,
         backup=source.location.stored_name if source else None,
         source=source,
-        safety_snapshot=snapshot,
+        safety_snapshot=_safety_snapshot(observed),
         size=Quantity.from_bytes(source.snapshot_bytes) if source and source.snapshot_bytes else None,
-        completed_at=previous.completed_at or (progress.since if progress and phase == "Completed" else None),
-        conditions=_conditions(observed, phase, reason, message, is_blocked=is_blocked),
+        completed_at=observed.restore.status.completed_at or completed_at,
+        conditions=_conditions(observed, report),
     )
 
 
@@ -70,20 +67,44 @@ def refresh_finished_status(observed: Observation) -> EtcdRestoreStatus:
     return status.model_copy(update={**update, "conditions": refreshed})
 
 
-def _conditions(
-    observed: Observation, phase: str, reason: str, message: str, *, is_blocked: bool
-) -> tuple[Condition, ...]:
-    """Build the conditions. Degraded means that the user needs to act."""
+def _report_problem(observed: Observation, problem: Problem) -> _Report:
+    previous = observed.restore.status.phase
+    keeps_phase = previous == "Starting" or problem.reason == RestoreReason.CLUSTER_BLOCKED
+    phase = _PHASE_BY_REASON.get(problem.reason, previous if previous and keeps_phase else "Pending")
+    return _Report(phase, problem.reason, problem.message, is_blocked=not problem.transient and phase != "Skipped")
+
+
+def _report_progress(observed: Observation) -> _Report:
+    """Pass on the progress that the EtcdCluster reports, with the user's options."""
+    progress = observed.progress
+    phase = progress.phase if progress else "Pending"
+    if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
+        return _Report(phase, phase, failure, is_blocked=True)
+    if progress is None:
+        return _Report(phase, phase, _describe_waiting(observed), is_blocked=False)
+    message = sentences(
+        _describe_recovery_point(observed) if phase == "Completed" else "",
+        progress.message,
+        _advise(observed, progress),
+        progress.warning if phase in FINISHED_RESTORE_PHASES else "",
+    )
+    return _Report(phase, phase, message, is_blocked=bool(progress.error))
+
+
+def _conditions(observed: Observation, report: _Report) -> tuple[Condition, ...]:
     restore = observed.restore
-    ready = ConditionState("Ready", "True" if phase == "Completed" else "False", reason, message)
-    restored = ConditionState("Restored", ready.status, reason, message)
-    degraded = ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "No action is required.")
-    if observed.progress and (warning := observed.progress.warning):
-        degraded = ConditionState("Degraded", "False", RestoreReason.CONTROLLERS_NOT_RESTARTED, warning)
-    if phase == "Failed" or (is_blocked and phase != "Skipped"):
-        degraded = ConditionState("Degraded", "True", reason, message)
-    states = (restored, degraded, ready)
+    ready = ConditionState("Ready", "True" if report.phase == "Completed" else "False", report.reason, report.message)
+    restored = ConditionState("Restored", ready.status, report.reason, report.message)
+    states = (restored, _degraded_condition(observed, report), ready)
     return conditions(states, restore.status.conditions, generation=restore.metadata.generation, at=observed.at)
+
+
+def _degraded_condition(observed: Observation, report: _Report) -> ConditionState:
+    if report.phase == "Failed" or report.is_blocked:
+        return ConditionState("Degraded", "True", report.reason, report.message)
+    if observed.progress and (warning := observed.progress.warning):
+        return ConditionState("Degraded", "False", RestoreReason.CONTROLLERS_NOT_RESTARTED, warning)
+    return ConditionState("Degraded", "False", RestoreReason.AS_EXPECTED, "")
 
 
 def _source(observed: Observation) -> RestoreSource | None:
@@ -91,10 +112,11 @@ def _source(observed: Observation) -> RestoreSource | None:
     return observed.source if isinstance(observed.source, RestoreSource) else observed.restore.status.source
 
 
-def _phase_for(observed: Observation, problem: Problem) -> str:
-    previous = observed.restore.status.phase
-    keeps_phase = previous == "Starting" or problem.reason == RestoreReason.CLUSTER_BLOCKED
-    return _PHASE_BY_REASON.get(problem.reason, previous if previous and keeps_phase else "Pending")
+def _safety_snapshot(observed: Observation) -> str | None:
+    """Return the name of the safety snapshot, unless it has failed."""
+    if observed.snapshot is None:
+        return observed.restore.status.safety_snapshot
+    return None if observed.snapshot.status.phase == "Failed" else observed.snapshot.metadata.name
 
 
 def _cluster_failure(observed: Observation) -> str:
@@ -105,40 +127,46 @@ def _cluster_failure(observed: Observation) -> str:
     return f"EtcdCluster {observed.cluster_name} is blocked: {ready.message}"
 
 
-def _progress_message(observed: Observation, snapshot: str | None) -> str:
-    """Extend the EtcdCluster's progress message with the user's options."""
-    progress = observed.progress
-    if progress is None:
-        cluster = observed.cluster
-        obstacle = cluster.status.message if cluster and not cluster.status.is_settled else None
-        return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
-    message, spec = sentences(progress.message), observed.restore.spec
-    if (
-        progress.phase == "Completed"
-        and (spec.from_.time or spec.from_.revision)
-        and (source := observed.restore.status.source)
-    ):
-        message = f"Restored revision {source.revision}, as of {timestamp(source.time)}. {message}"
-    if progress.error and progress.phase != "Failed":
-        if progress.error not in message:
-            message += f" The restore is blocked: {sentences(progress.error)}"
-        message += " The restore continues when the cause is fixed."
-    elif observed.seconds_until_staging_is_slow == 0:
-        name = observed.cluster_name
-        message += (
-            f" If this does not advance, run `kubectl etcd status {name}`, and check the store. "
-            f"To stage a volume again, delete its pod {name}-N-restore."
+def _describe_waiting(observed: Observation) -> str:
+    cluster = observed.cluster
+    obstacle = cluster.status.message if cluster and not cluster.status.is_settled else None
+    return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
+
+
+def _describe_recovery_point(observed: Observation) -> str:
+    """Name the point that a point-in-time recovery has reached. Return "" for any other restore."""
+    requested, source = observed.restore.spec.from_, observed.restore.status.source
+    if source is None or not (requested.time or requested.revision):
+        return ""
+    return f"Restored revision {source.revision}, as of {timestamp(source.time)}."
+
+
+def _advise(observed: Observation, progress: RestoreProgress) -> str:
+    """Return what the user can do next, or "" if the restore only needs time."""
+    if progress.phase == "Failed":
+        return _advise_after_failure(observed, progress)
+    if progress.error:
+        cause = "" if progress.error in sentences(progress.message) else f"The restore is blocked: {progress.error}"
+        return sentences(cause, "The restore continues when the cause is fixed.")
+    if observed.seconds_until_staging_is_slow == 0:
+        return f"If this does not advance, check the store, then delete pod {observed.cluster_name}-N-restore to retry."
+    if progress.phase == "Completed" and not observed.restore.is_for_migration:
+        snapshot = _safety_snapshot(observed)
+        return sentences(
+            f"The previous data is in EtcdBackup {snapshot}." if snapshot else "",
+            f"To roll back, create an EtcdRestore with from.beforeRestore: {observed.restore.metadata.name}.",
         )
-    elif progress.phase == "Failed" and (earlier := _earlier_snapshot(observed)):
-        message += f" To get the previous data back, restore EtcdBackup {earlier}."
-    elif progress.phase == "Failed" and spec.from_.store and not progress.cluster_id:
-        if not observed.restore.is_for_migration and progress.reason != RESTORE_ABANDONED:
-            message += " To try again, create an EtcdRestore with a different name."
-    elif progress.phase == "Completed" and not observed.restore.is_for_migration:
-        message += f" To undo this, create an EtcdRestore with from.beforeRestore: {observed.restore.metadata.name}."
-        if snapshot:
-            message += f" EtcdBackup {snapshot} also contains the previous data."
-    return message
+    return ""
+
+
+def _advise_after_failure(observed: Observation, progress: RestoreProgress) -> str:
+    if earlier := _earlier_snapshot(observed):
+        return f"To get the previous data back, restore EtcdBackup {earlier}."
+    if observed.restore.is_for_migration or progress.reason == RESTORE_ABANDONED:
+        return ""
+    if observed.restore.spec.from_.store and not progress.cluster_id:
+        return "To try again, create an EtcdRestore with a different name."
+    return ""
 
 
 def _earlier_snapshot(observed: Observation) -> str | None:

@@ -20,7 +20,7 @@ from etcd_operator.controllers.schedule.state.recording import restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
-from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.problem import Problem, count_of, sentences
 from etcd_operator.core.timetable import Timetable
 
 #: How far back the sizes of snapshots are compared.
@@ -46,7 +46,7 @@ def build_status(
     up_to_date = _up_to_date_condition(observed, timetable, problem or run_problem)
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
-    degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
+    degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "")
     locks = _describe_locks(locked_backups(observed, timetable))
     warning = describe_shared_store(observed)
     summary = sentences(warning, up_to_date.message, describe_last_window(observed), locks)
@@ -103,9 +103,11 @@ def size_trend(good: tuple[BackupRecord, ...]) -> str | None:
     if len(recent) < 2:
         return None
     span = recent[-1].created_at - recent[0].created_at
+    growth = recent[-1].snapshot_bytes / recent[0].snapshot_bytes - 1
+    if span.days:
+        return f"{growth:+.1%} in {span.days}d"
     minutes = round(span.total_seconds() / 60)
-    age = f"{span.days}d" if span.days else f"{minutes // 60}h" if minutes >= 60 else f"{minutes}m"
-    return f"{recent[-1].snapshot_bytes / recent[0].snapshot_bytes - 1:+.1%} in {age}"
+    return f"{growth:+.1%} in {minutes // 60}h" if minutes >= 60 else f"{growth:+.1%} in {minutes}m"
 
 
 def _up_to_date_condition(observed: Observation, timetable: Timetable, cause: Problem | None) -> ConditionState:
@@ -139,32 +141,59 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
         return run_problem
     if observed.running_backups and observed.cluster.is_down_for_hibernation:
         return None  # The backup waits for the cluster.
-    if observed.running_backups and (last := observed.running_backups[-1]).pending:
-        message = f"EtcdBackup {last.name} has not started. {last.message}"
-        return Problem(reason=ScheduleReason.BACKUP_PENDING, message=message)
-    if observed.running_backups and (last := observed.running_backups[-1]).stalled:
-        message = f"EtcdBackup {last.name} is not making progress. {last.message}"
-        return Problem(reason=ScheduleReason.BACKUP_PENDING, message=message)
+    return (
+        _check_running_backup(observed)
+        or _check_last_backup(observed)
+        or _check_retention(observed, pause)
+        or _check_test_restore(observed)
+        or _check_deletions(observed)
+        or _check_cluster_exists(observed)
+    )
+
+
+def _check_running_backup(observed: Observation) -> Problem | None:
+    last = observed.running_backups[-1] if observed.running_backups else None
+    if last is None or not (last.pending or last.stalled):
+        return None
+    state = "has not started" if last.pending else "is not making progress"
+    return Problem(reason=ScheduleReason.BACKUP_PENDING, message=f"EtcdBackup {last.name} {state}. {last.message}")
+
+
+def _check_last_backup(observed: Observation) -> Problem | None:
     finished = [backup for backup in observed.backups if not backup.running and not backup.terminating]
-    if finished and not (last := finished[-1]).good:
-        message = f"EtcdBackup {last.name} {'is missing' if last.is_missing else 'was not successful'}. {last.message}"
-        return Problem(reason=ScheduleReason.BACKUP_FAILED, message=message)
-    if pause:
-        return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=describe_pause(observed, pause))
-    if observed.good_backups and (last := observed.good_backups[-1]).untested:
-        message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
-        return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
-    undeletable = (backup for backup in observed.backups if backup.deletion_blocked)
-    if blocked := next((backup for backup in undeletable if backup not in observed.misconfigured_backups), None):
-        message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
-        return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
-    if observed.cluster_spec is None:
-        message = (
-            f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
-            "recreate this schedule with another spec.clusterRef."
-        )
-        return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)
+    if not finished or (last := finished[-1]).good:
+        return None
+    state = "is missing" if last.is_missing else "was not successful"
+    return Problem(reason=ScheduleReason.BACKUP_FAILED, message=f"EtcdBackup {last.name} {state}. {last.message}")
+
+
+def _check_retention(observed: Observation, pause: Pause) -> Problem | None:
+    return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=describe_pause(observed, pause)) if pause else None
+
+
+def _check_test_restore(observed: Observation) -> Problem | None:
+    if not observed.good_backups or not (last := observed.good_backups[-1]).untested:
+        return None
+    message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
+    return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
+
+
+def _check_deletions(observed: Observation) -> Problem | None:
+    for backup in observed.backups:
+        if backup.deletion_blocked and backup not in observed.misconfigured_backups:
+            message = f"EtcdBackup {backup.name} is still terminating. {backup.message}"
+            return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
     return None
+
+
+def _check_cluster_exists(observed: Observation) -> Problem | None:
+    if observed.cluster_spec is not None:
+        return None
+    message = (
+        f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
+        "recreate this schedule with another spec.clusterRef."
+    )
+    return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)
 
 
 def _describe_locks(locked: list[BackupRecord]) -> str:
@@ -173,7 +202,7 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
         return ""
     stored = Quantity.from_bytes(sum(backup.stored_bytes for backup in locked))
     return (
-        f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}B). "
+        f"Object Lock keeps {count_of(len(locked), 'expired backup')} ({stored}B). "
         f"The next lock ends at {min(times):%Y-%m-%d %H:%M} UTC."
     )
 

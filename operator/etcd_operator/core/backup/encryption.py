@@ -67,10 +67,9 @@ def identity_problem(backup: str, recipients: Sequence[str], secret: IdentitySec
     """
     if secret is None:
         message = (
-            f"Backup {backup} is encrypted, and no private key was provided. Store the key in a Secret. Name that"
-            " Secret in spec.decryption.identityRef of the EtcdRestore or EtcdKeyRestore, or in"
-            " spec.bootstrap.decryption.identityRef of a new EtcdCluster. The backup is encrypted for"
-            f" {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}."
+            f"Backup {backup} is encrypted for {list_names(recipients, limit=_MAX_LISTED_RECIPIENTS)}, and no private"
+            " key was provided. Store the key in a Secret, and name it in spec.decryption.identityRef (for a new"
+            " EtcdCluster, in spec.bootstrap.decryption.identityRef)."
         )
         return Problem(reason=RestoreReason.IDENTITY_INVALID, message=message) if recipients else None
     if not secret.recipients:

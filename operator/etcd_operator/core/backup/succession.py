@@ -6,9 +6,10 @@ without key ages cannot rule that out. The earlier backups are then *held*: rete
 backup by default. The user ends this with an `Acceptance`, from which the comparison then starts.
 """
 
-from collections.abc import Iterable, Sequence, Set
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
 from datetime import datetime
+from enum import StrEnum
 from itertools import pairwise
 
 from etcd_operator.core.backup.key_ages import RANKS, KeyAges
@@ -18,17 +19,24 @@ from etcd_operator.core.backup.restore_history import (
     restored_revision,
     source_cluster_ids,
 )
+from etcd_operator.core.problem import count_of
 
 #: The key count has collapsed if it falls below this fraction of an earlier one.
 COLLAPSE_FRACTION = 0.5
 #: A key count above this fraction of an earlier one is ordinary turnover.
 TURNOVER_FRACTION = 0.9
 _MAX_DESCRIBED = 5
-#: Equal key counts and cluster IDs would otherwise make a pause look like a false alarm.
-HOLD_EXPLANATION = (
-    "The data is unrelated, the volumes were rolled back, most keys without a lease were deleted or replaced, or the "
-    "latest backup has no key ages."
-)
+
+
+class Loss(StrEnum):
+    """Why the latest backup may lack the data of an earlier one, as a sentence for the user."""
+
+    UNRELATED = "The latest data is unrelated to the earlier data, as when an EtcdCluster is created again."
+    REVISION_DECREASED = "The revision decreased, as when volumes are reverted to a disk snapshot."
+    KEYS_DELETED = "Most keys without a lease were deleted."
+    KEYS_REPLACED = "Most keys without a lease were replaced with new keys."
+    ONLY_IN_SEGMENTS = "Keys were written and deleted between the backups. To get them, restore to a point in time."
+    UNCHECKED = "The latest backup could not check whether keys were replaced. The next backup tries again."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -121,6 +129,8 @@ class Succession:
     #: The best of the held backups for each timeline, oldest first. Each loss of most keys and each rollback
     #: of the volumes starts a new count. The last backup before a rollback is included. Empty if no backup is held.
     held: tuple[Contents, ...] = ()
+    #: Why each of them is held, by name.
+    losses: Mapping[str, Loss] = field(default_factory=dict)
     #: Names of backups that may lack data which the latest one has. They must not cause others to expire.
     deficient: frozenset[str] = frozenset()
     #: Names of backups that later comparisons depend on. They must not expire.
@@ -161,16 +171,18 @@ def compare_backups(series: Sequence[Contents], *, are_related: bool = False) ->
         references.add(largest.name)
     deficient = _find_deficient(series, related_ids)
     unchecked = {backup.name for backup in series[1:] if backup.key_ages is None}
-    rolled_back, with_lost_keys = find_rolled_back(series), _find_with_lost_keys(series, related_ids)
+    rolled_back = find_rolled_back(series)
+    losses = _find_with_lost_keys(series, related_ids) | dict.fromkeys(rolled_back, Loss.REVISION_DECREASED)
     best = set[Contents]()
     for part in _split_at_losses(series):
-        held = [backup for backup in part if backup.name in rolled_back or backup.name in with_lost_keys]
+        held = [backup for backup in part if backup.name in losses]
         # An unchecked backup has either the most recent real data or replaced keys, so the user gets both choices.
         best.update(_best_by_timeline_id(held, deficient), _best_by_timeline_id(held, deficient | unchecked))
         if part[-1].name in rolled_back:
             best.add(part[-1])
     return Succession(
         held=tuple(backup for backup in series if backup in best),
+        losses={backup.name: losses[backup.name] for backup in best},
         deficient=deficient | unchecked,
         references=frozenset(references),
     )
@@ -201,7 +213,7 @@ def describe_backups(backups: Sequence[Contents]) -> str:
     listing = ", ".join(
         f"{backup.name} (contents unknown)"
         if backup.keys is None
-        else f"{backup.name} ({backup.keys} keys, cluster ID {backup.timeline_id})"
+        else f"{backup.name} ({count_of(backup.keys, 'key')}, timeline {backup.timeline_id})"
         for backup in backups[:_MAX_DESCRIBED]
     )
     return f"{listing} and {len(backups) - _MAX_DESCRIBED} more" if len(backups) > _MAX_DESCRIBED else listing
@@ -216,7 +228,7 @@ def _related_timeline_ids(series: Sequence[Contents]) -> frozenset[str]:
     return frozenset(related)
 
 
-def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]) -> set[str]:
+def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]) -> dict[str, Loss]:
     """Return the names of the backups most of whose keys the last one may lack.
 
     A key count that rises again does not end a collapse, because the new keys are not the lost ones. A restore ends it
@@ -224,22 +236,25 @@ def _find_with_lost_keys(series: Sequence[Contents], related_ids: frozenset[str]
     """
     history = frozenset(entry for backup in series for entry in backup.history)
     latest = series[-1]
-    names, smallest_later, smallest_since_restore = set(), latest, latest
+    losses: dict[str, Loss] = {}
+    smallest_later = smallest_since_restore = latest
     for backup in reversed(series):
-        is_unrelated = backup.timeline_id not in related_ids and backup.max_permanent_keys != 0
         has_collapsed = smallest_later.has_fewer_keys(backup, COLLAPSE_FRACTION)
-        is_still_collapsed = has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION)
-        is_replaced = backup.timeline_id in related_ids and latest.has_replaced_keys(backup)
-        may_be_replaced = latest.key_ages is None and backup is not latest and backup.max_permanent_keys != 0
-        is_only_recorded = smallest_since_restore.has_lost_recorded_keys(backup)
-        lacks_keys = is_still_collapsed or is_replaced or may_be_replaced or is_only_recorded
-        if is_unrelated or lacks_keys:
-            names.add(backup.name)
+        if backup.timeline_id not in related_ids and backup.max_permanent_keys != 0:
+            losses[backup.name] = Loss.UNRELATED
+        elif has_collapsed and smallest_since_restore.has_fewer_keys(backup, TURNOVER_FRACTION):
+            losses[backup.name] = Loss.KEYS_DELETED
+        elif backup.timeline_id in related_ids and latest.has_replaced_keys(backup):
+            losses[backup.name] = Loss.KEYS_REPLACED
+        elif smallest_since_restore.has_lost_recorded_keys(backup):
+            losses[backup.name] = Loss.ONLY_IN_SEGMENTS
+        elif latest.key_ages is None and backup is not latest and backup.max_permanent_keys != 0:
+            losses[backup.name] = Loss.UNCHECKED
         if backup.timeline_id in related_ids:
             smallest_later = min(smallest_later, backup, key=_key_count)
         if backup.timeline_id in related_ids and not backup.was_undone(history):
             smallest_since_restore = min(smallest_since_restore, backup, key=_key_count)
-    return names
+    return losses
 
 
 def find_rolled_back(series: Sequence[Contents]) -> set[str]:

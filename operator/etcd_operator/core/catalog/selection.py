@@ -1,7 +1,8 @@
-"""Chooses the point to restore from a catalog. Restores, new clusters, schedules and the plugin all use `select`.
+"""Chooses the recovery point from a catalog. Restores, new clusters, schedules and the plugin all use `select`.
 
-The *latest* point is the newest restorable revision of the only head (see `timelines`). If another choice could have
-data that this one lacks, `select` refuses, and names the candidates.
+A *head* is a timeline that no restore or acceptance has ended (see `timelines`). The *latest* point is the newest
+restorable revision of the only head. If another point could have data that this one lacks, `select` refuses, and names
+the candidates.
 """
 
 import math
@@ -12,13 +13,7 @@ from typing import Any, Self
 
 from etcd_operator.core.backup.metadata import BackupManifest
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
-from etcd_operator.core.backup.succession import (
-    HOLD_EXPLANATION,
-    Contents,
-    compare_backups,
-    find_rolled_back,
-    restorable_series,
-)
+from etcd_operator.core.backup.succession import Contents, Loss, compare_backups, find_rolled_back, restorable_series
 from etcd_operator.core.catalog.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.catalog.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
 from etcd_operator.core.continuous.branches import Branch, find_branches, find_route
@@ -27,7 +22,7 @@ from etcd_operator.core.continuous.segments import from_milliseconds, to_millise
 from etcd_operator.core.continuous.windows import Base, Target, can_reach, describe_nearest, find_windows
 from etcd_operator.core.helper.protocol import ErrorCode, Failed
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
-from etcd_operator.core.problem import list_names, sentences
+from etcd_operator.core.problem import count_of, list_names, sentences
 from etcd_operator.core.undelete.deletions import DeletionQuery
 
 #: A termination message has room for this many candidates.
@@ -39,9 +34,7 @@ NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
 #: A timeline that is still recorded this long after a safety snapshot has most likely not been replaced.
 CANCELED_RESTORE_AGE = timedelta(minutes=30)
 #: The names of the segments do not show which of them has a deletion, so a held backup is offered without a replay.
-LATER_WRITES_ADVICE = (
-    "To also get the writes that were recorded after a backup, restore to a time just before the loss."
-)
+LATER_WRITES_ADVICE = "To also get the writes after a backup, restore to a time just before the loss."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,7 +46,7 @@ class Query:
         schedule: The schedule whose part of the store is searched, or "" for the whole store.
         name: The backup to restore, or to start from if there is a target.
         command: The start of the command that restores a candidate. If it is "", messages name the fields to set.
-        deletion: If the recording has this deletion, the agent asks for the revision before it instead of the latest.
+        deletion: If a segment has this deletion, the agent asks for the revision before it instead of the latest.
     """
 
     cluster: KnownCluster = field(default_factory=KnownCluster)
@@ -69,12 +62,12 @@ class Query:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Point:
-    """A backup, and how far the recorded writes are replayed onto it.
+    """A recovery point: a base backup, and the revision up to which segments are replayed onto it.
 
     Attributes:
         revision: The revision to reach. None for a target time, whose revision only its segment shows.
         time: The time up to which the point is known to have all writes.
-        branch: Its timeline, if the base is that of an ancestor.
+        branch: The point's timeline, if the base backup belongs to an ancestor of that timeline.
         note: What the user might not expect about this choice, or "".
     """
 
@@ -111,7 +104,7 @@ class Candidate:
 
     Attributes:
         cluster: "NAMESPACE/NAME" of its EtcdCluster, or "" if that needs no mention.
-        name, keys, is_safety_snapshot: Those of the base. `name` is "" if the history has no usable backup.
+        name, keys, is_safety_snapshot: From the base backup. `name` is "" if the timeline has no usable backup.
         may_be_drill: See `Timelines.drills_behind`.
     """
 
@@ -151,8 +144,7 @@ def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
         return _refuse(
             ErrorCode.BACKUP_NOT_FOUND,
             f"The store has no backup of {query.cluster.key}, only of {list_names(clusters, limit=3)}.",
-            "Check its prefix or path, or use another source.",
-            "To restore another cluster's data, name the store instead of the schedule.",
+            "Check its prefix or path. To restore another cluster's data, name the store instead of the schedule.",
         )
     if query.name:
         return _select_named(catalog, query)
@@ -182,7 +174,7 @@ def find_held_backups(catalog: Catalog, cluster: KnownCluster) -> list[Candidate
     if ancestry and (hidden := timelines.hidden_by(heads[0])):
         return [last_candidate(catalog, timelines, hidden)]
     point = _last_point(catalog, ancestry)
-    return _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])) if point else []
+    return list(_find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))) if point else []
 
 
 def last_candidate(catalog: Catalog, timelines: Timelines, head: Timeline) -> Candidate:
@@ -217,12 +209,12 @@ def _describe_point(point: Point, query: Query) -> str:
 
 def _describe_candidate(candidate: Candidate, query: Query) -> str:
     origin = "" if candidate.cluster in ("", query.cluster.key) else f" of {candidate.cluster}"
-    facts = f"Cluster ID {candidate.timeline_id}{origin}, until {timestamp(candidate.time)}"
+    facts = f"Timeline {candidate.timeline_id}{origin}, until {timestamp(candidate.time)}"
     if not candidate.name:
         return f"{facts}: no usable backup."
     if candidate.is_safety_snapshot:
         facts += ", a safety snapshot"
-    facts += f", {candidate.keys} keys" + (" and later writes" if candidate.needs_replay else "")
+    facts += f", {count_of(candidate.keys, 'key')}" + (" and later writes" if candidate.needs_replay else "")
     if candidate.may_be_drill:
         facts += ", copied from one Kubernetes cluster to another (a drill or a failover)"
     if query.command:
@@ -252,38 +244,62 @@ def _select_named(catalog: Catalog, query: Query) -> Point | Failed:
 
 
 def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Point | Failed:
-    target, recording = query.target, catalog.recording
-    suitable = [base for base in bases if can_reach(Base.of(base), target, recording)]
+    """Select the requested time or revision, starting from one of the base backups."""
+    target = query.target
+    suitable = [base for base in bases if can_reach(Base.of(base), target, catalog.recording)]
     if not suitable:
-        if target.revision and (points := _points_on_branches(catalog, bases, target.revision)):
-            holders = [item for item in find_branches(recording).values() if item.reaches(target.revision, recording)]
-            if query.name or len(holders) == 1:
-                return points.popitem()[1]
-        nearest = describe_nearest(target, [Base.of(base) for base in bases], recording)
-        advice = sentences(nearest, _describe_last_backup(catalog, query), "Choose another point.")
-        return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, f"Cannot restore {target}.", advice)
-    best = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
-    if len(best) > 1:
-        bases = list(best.values())[-MAX_CANDIDATES:]
-        names = ", ".join(f"{base.name} of {base.cluster_key} (cluster ID {base.timeline_id})" for base in bases)
-        advice = _name_advice(query)
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            f"Several histories have recorded {target}. To choose one, also {advice} with one of the backups {names}.",
-        )
-    (base,) = best.values()
-    if target.time and not query.name and (originals := _find_living_ancestors(catalog, base, query.cluster)):
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            f"Only a copy of the cluster has recorded {target}.",
-            f"To use the copy, also {_name_advice(query)} with {base.name}. The original has this last point.",
-            describe_histories(catalog, query, originals),
-        )
-    if target.time:
-        return Point(
-            base=base, revision=None, time=target.time, note=_describe_interruption(catalog, base, target.time)
-        )
-    return _point_at(catalog, base, target.revision or 0)
+        return _select_on_branch(catalog, bases, query) or _refuse_unreachable(catalog, bases, query)
+    best_by_timeline = {timeline_of_backup(base): base for base in sorted(suitable, key=_suitability_as_base)}
+    if len(best_by_timeline) > 1:
+        return _refuse_several_timelines(list(best_by_timeline.values()), query)
+    (base,) = best_by_timeline.values()
+    if target.time is None:
+        return _point_at(catalog, base, target.revision or 0)
+    if refusal := _check_not_only_a_copy(catalog, base, query):
+        return refusal
+    return Point(base=base, revision=None, time=target.time, note=_describe_interruption(catalog, base, target.time))
+
+
+def _select_on_branch(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Point | None:
+    """Select a revision of a timeline that has no base backup of its own, unless several timelines have it."""
+    revision, recording = query.target.revision, catalog.recording
+    if not revision or not (points := _points_on_branches(catalog, bases, revision)):
+        return None
+    holders = [branch for branch in find_branches(recording).values() if branch.reaches(revision, recording)]
+    return points.popitem()[1] if query.name or len(holders) == 1 else None
+
+
+def _refuse_unreachable(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Failed:
+    window = f"the recovery window of backup {query.name}" if query.name else "the recovery window"
+    return _refuse(
+        ErrorCode.TARGET_NOT_RESTORABLE,
+        f"Cannot restore {query.target}, because it is outside {window}.",
+        describe_nearest(query.target, [Base.of(base) for base in bases], catalog.recording),
+        _describe_last_backup(catalog, query),
+        "Choose another point.",
+    )
+
+
+def _refuse_several_timelines(bases: Sequence[BackupManifest], query: Query) -> Failed:
+    shown = bases[-MAX_CANDIDATES:]
+    names = ", ".join(f"{base.name} of {base.cluster_key} (timeline {base.timeline_id})" for base in shown)
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        f"Several timelines contain {query.target}.",
+        f"To choose one, also {_name_advice(query)} with one of the backups {names}.",
+    )
+
+
+def _check_not_only_a_copy(catalog: Catalog, base: BackupManifest, query: Query) -> Failed | None:
+    """Refuse a time that only a copy of the cluster has, as in a drill, unless the user has named the copy's backup."""
+    if query.name or not (originals := _find_living_ancestors(catalog, base, query.cluster)):
+        return None
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        f"Only a copy of the cluster has recorded {query.target}.",
+        f"To use the copy, also {_name_advice(query)} with {base.name}. The original has this last point.",
+        describe_histories(catalog, query, originals),
+    )
 
 
 def _describe_interruption(catalog: Catalog, base: BackupManifest, time: datetime) -> str:
@@ -307,7 +323,7 @@ def _describe_last_backup(catalog: Catalog, query: Query) -> str:
     last, windows = earlier[-1], find_windows(list(map(Base.of, earlier)), catalog.recording)
     if any(window.start <= time and Base.of(last).usable_from <= window.end for window in windows):
         return ""
-    facts = f"cluster ID {last.timeline_id}, {last.keys} keys, {last.started_at}"
+    facts = f"timeline {last.timeline_id}, {count_of(last.keys, 'key')}, {last.started_at}"
     return f"The last backup of {cluster} before that time is {last.name} ({facts})."
 
 
@@ -355,48 +371,84 @@ def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revis
 # --- The latest point
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class _Latest:
+    """The last point of the only head, and the context that its checks need."""
+
+    catalog: Catalog
+    query: Query
+    timelines: Timelines
+    head: Timeline
+    ancestry: Sequence[Ancestor]
+    point: Point
+
+    def find_held(self) -> dict[Candidate, Loss]:
+        return _find_held(self.catalog, self.ancestry, self.point, self.timelines.accepted_at(self.head))
+
+
 def _select_latest(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
     timelines = Timelines.of(catalog, query.cluster)
     heads = timelines.heads()
     if without_base := [head for head in heads if _lacks_base(catalog, timelines, head)]:
         return _refuse_missing_base(catalog, query, without_base, now)
     if len(heads) > 1:
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            f"The store has {len(heads)} histories, and each could be the latest. Choose one.",
-            describe_histories(catalog, query, heads),
-        )
+        cause = f"The store has {len(heads)} timelines, and each could be the latest. Choose one."
+        return _refuse(ErrorCode.BACKUP_AMBIGUOUS, cause, describe_histories(catalog, query, heads))
     ancestry = timelines.ancestry(heads[0]) if heads else []
     point = _last_point(catalog, ancestry)
     if point is None:
         return _refuse_without_point(catalog, query, timelines)
-    if gap := _find_gap(catalog, ancestry, point, now):
-        choices = _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0]))
-        choices.append(Candidate.of(point))
-        advice = "Choose one." if len(choices) > 1 else "This is the nearest restorable point."
-        message = sentences(gap.message, advice, _describe_within_limit(choices, query))
-        return replace(gap, message=message)
-    if hidden := timelines.hidden_by(heads[0]):
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            "The latest history has never had a key, but an earlier one has. Choose one.",
-            describe_histories(catalog, query, [hidden, heads[0]]),
-        )
-    if held := _find_held(catalog, ancestry, point, timelines.accepted_at(heads[0])):
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            f"The latest backup may lack the data of earlier ones. {HOLD_EXPLANATION} Choose one.",
-            _describe_within_limit([*held, Candidate.of(point)], query),
-            LATER_WRITES_ADVICE if catalog.recording.spans else "",
-        )
-    if snapshot := _find_snapshot_without_outcome(catalog, heads[0], query.cluster):
-        return _refuse(
-            ErrorCode.BACKUP_AMBIGUOUS,
-            f"The last backup is the safety snapshot {snapshot.name}, so a restore may have replaced this data.",
-            "To repeat that restore, choose its source from `kubectl etcd backups`. This is the data from before it.",
-            _describe_point(point, query),
-        )
-    return replace(point, note=_describe_surprise(point, heads[0]))
+    latest = _Latest(catalog=catalog, query=query, timelines=timelines, head=heads[0], ancestry=ancestry, point=point)
+    return (
+        _check_no_later_writes(latest, now)
+        or _check_no_hidden_timeline(latest)
+        or _check_no_held_backups(latest)
+        or _check_no_unfinished_restore(latest)
+        or replace(point, note=_describe_surprise(point, latest.head))
+    )
+
+
+def _check_no_later_writes(latest: _Latest, now: datetime) -> Failed | None:
+    gap = _find_gap(latest.catalog, latest.ancestry, latest.point, now)
+    if gap is None:
+        return None
+    choices = [*latest.find_held(), Candidate.of(latest.point)]
+    advice = "Choose one." if len(choices) > 1 else "This is the nearest restorable point."
+    return replace(gap, message=sentences(gap.message, advice, _describe_within_limit(choices, latest.query)))
+
+
+def _check_no_hidden_timeline(latest: _Latest) -> Failed | None:
+    if not (hidden := latest.timelines.hidden_by(latest.head)):
+        return None
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        "The latest timeline has never had a key, but an earlier one has. Choose one.",
+        describe_histories(latest.catalog, latest.query, [hidden, latest.head]),
+    )
+
+
+def _check_no_held_backups(latest: _Latest) -> Failed | None:
+    if not (held := latest.find_held()):
+        return None
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        "The latest backup may lack the data of earlier ones.",
+        next(iter(held.values())),
+        "Choose one.",
+        _describe_within_limit([*held, Candidate.of(latest.point)], latest.query),
+        LATER_WRITES_ADVICE if latest.catalog.recording.spans else "",
+    )
+
+
+def _check_no_unfinished_restore(latest: _Latest) -> Failed | None:
+    if not (snapshot := _find_snapshot_without_outcome(latest.catalog, latest.head, latest.query.cluster)):
+        return None
+    return _refuse(
+        ErrorCode.BACKUP_AMBIGUOUS,
+        f"The last backup is the safety snapshot {snapshot.name}, so a restore may have replaced this data.",
+        "To repeat that restore, choose its source from `kubectl etcd backups`. This is the data from before it.",
+        _describe_point(latest.point, latest.query),
+    )
 
 
 def _find_snapshot_without_outcome(catalog: Catalog, head: Timeline, cluster: KnownCluster) -> BackupManifest | None:
@@ -442,8 +494,8 @@ def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
     timeline_ids = list_names([timeline.timeline_id for timeline in timelines], limit=MAX_CANDIDATES)
     last_time = timestamp(max(timeline.last_time for timeline in timelines))
     return (
-        f"Cannot restore the writes of cluster ID {timeline_ids}, which were recorded until {last_time}, because they "
-        "have no usable backup to start from. If that cluster still has its volumes, take a backup of it."
+        f"Cannot restore the writes of timeline {timeline_ids}, which were recorded until {last_time}, because they "
+        "have no usable base backup. If that cluster still has its volumes, take a backup of it."
     )
 
 
@@ -471,22 +523,30 @@ def _describe_unusable(catalog: Catalog) -> str:
 def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
     """Return the newest restorable point of the first ancestor that has one."""
     for ancestor in ancestry:
-        bases = _restorable(filter(ancestor.includes, catalog.bases))
-        if not bases:
-            if point := _last_point_without_base(catalog, ancestor):
-                return point
-            continue
-        if ancestor.revision:  # If the volumes were rolled back, an earlier base can come closer to the fork.
-            bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
-        elif find_rolled_back(list(map(stored_contents, bases))):
-            bases = bases[-1:]  # A replay from an earlier base could follow the writes that were rolled back.
-        revision = ancestor.limit(catalog.reach(bases[-1]))
-        if revision == bases[-1].revision:
-            regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
-            return _point_at(catalog, (regular or bases)[-1], revision)
-        suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
-        return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
+        if bases := _usable_bases(catalog, ancestor):
+            return _last_point_from(catalog, ancestor, bases)
+        if point := _last_point_without_base(catalog, ancestor):
+            return point
     return None
+
+
+def _usable_bases(catalog: Catalog, ancestor: Ancestor) -> list[BackupManifest]:
+    """Return the base backups of the ancestor's timeline. The last one leads to the newest point."""
+    bases = _restorable(filter(ancestor.includes, catalog.bases))
+    if ancestor.revision:  # If the revision has decreased, an earlier base backup can come closer to the fork.
+        return sorted(bases, key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
+    if find_rolled_back(list(map(stored_contents, bases))):
+        return bases[-1:]  # A replay from an earlier base backup could follow the writes that etcd has lost.
+    return bases
+
+
+def _last_point_from(catalog: Catalog, ancestor: Ancestor, bases: Sequence[BackupManifest]) -> Point:
+    revision = ancestor.limit(catalog.reach(bases[-1]))
+    if revision == bases[-1].revision:
+        regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
+        return _point_at(catalog, (regular or bases)[-1], revision)
+    suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
+    return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
 
 
 def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | None:
@@ -504,23 +564,22 @@ def _restorable(backups: Iterable[BackupManifest]) -> list[BackupManifest]:
 
 
 def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now: datetime) -> Failed | None:
-    """Return a refusal if the store shows later writes than the point has. The user would lose them unawares."""
+    """Return a refusal if the store shows later writes than the point has, which the user would silently lose."""
     for ancestor in ancestry:
         has_point = ancestor.timeline.timeline_id == point.timeline_id
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
             return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, backup.problem)
-        recording, timeline = catalog.recording, ancestor.timeline.name
-        is_unwritten = not has_point and not has_recorded_writes(recording, timeline)
-        if ancestor.limit(recording.last_revision(timeline)) > reached and not is_unwritten:
-            if not has_point:
-                return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
-            cause = (
-                "Cannot restore the latest revision, because the recording has a gap or an invalid segment, and no "
-                "backup follows it. If the cluster still runs, take a backup."
+        has_later_segments = ancestor.limit(catalog.recording.last_revision(ancestor.timeline.name)) > reached
+        if has_later_segments and has_point:
+            return _refuse(
+                ErrorCode.TARGET_NOT_RESTORABLE,
+                "Cannot restore the latest revision, because the continuous backup has a gap or an invalid segment, "
+                "and no backup follows it. If the cluster still runs, take a backup.",
             )
-            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause)
+        if has_later_segments and has_recorded_writes(catalog.recording, ancestor.timeline.name):
+            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
         if has_point:
             break
     return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)
@@ -557,8 +616,8 @@ def _find_later_unreadable(catalog: Catalog, since: datetime | None, now: dateti
 
 def _find_held(
     catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, accepted_at: datetime | None
-) -> list[Candidate]:
-    """Return the earlier points whose data this one may lack. Those that a restore has undone do not count."""
+) -> dict[Candidate, Loss]:
+    """Return the earlier points whose data this one may lack, and why. Those that a restore has undone do not count."""
     series = [
         base
         for ancestor in reversed(ancestry)
@@ -567,9 +626,10 @@ def _find_held(
     ]
     if accepted_at:
         series = _since_acceptance(series, ancestry, accepted_at)
-    held = {contents.name for contents in compare_backups(list(map(stored_contents, series)), are_related=True).held}
+    losses = compare_backups(list(map(stored_contents, series)), are_related=True).losses
+    held = (base for base in series if base.name in losses)
     # They are offered without a replay, because the recorded writes can include the deletion of their keys.
-    return [Candidate.of(_point_at(catalog, base, base.revision)) for base in series if base.name in held]
+    return {Candidate.of(_point_at(catalog, base, base.revision)): losses[base.name] for base in held}
 
 
 def _since_acceptance(
@@ -578,7 +638,7 @@ def _since_acceptance(
     """Omit the backups from before the user's acceptance. One that was chosen by restoring it remains."""
     earlier = [base for base in series if parse_timestamp(base.started_at) < time]
     later = series[len(earlier) :]
-    # If the volumes were rolled back, the last backup need not be the restored one.
+    # If the revision has decreased, the last backup need not be the restored one.
     same_cluster = (base for base in earlier if base.timeline_id == earlier[-1].timeline_id)
     nearest = sorted(same_cluster, key=lambda base: base.revision)[-1:]
     is_restored = any(item.includes(base) and item.revision for item in ancestry for base in nearest)

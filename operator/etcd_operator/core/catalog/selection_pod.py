@@ -1,7 +1,7 @@
 """Describes the pod that resolves a source, and interprets its result for a restore or a new EtcdCluster."""
 
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pydantic import TypeAdapter
 
@@ -22,9 +22,11 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import Problem, sentences
 
 _IDLE_NOTE = (
-    "If etcd has had no write since the target, the pod first waits up to five minutes. Any write ends that wait."
+    "If etcd has had no write since that time, the pod first waits up to five minutes. Any write ends that wait."
 )
 _SLOW_NOTE = "If this takes minutes, check the store and the pod's node, then delete the pod to search again."
+#: The status explains a search that has taken this long.
+_SLOW_SEARCH = timedelta(seconds=30)
 #: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
@@ -100,14 +102,16 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
 
 def _explain_delay(run: StoreRun, now: datetime) -> str:
     assert isinstance(run.task, SelectionPod)
-    if run.task.query.deletion:
-        return (
-            "It searches the recording for the deletion. If the recorder has just stopped, the pod first waits for it "
-            "for several minutes. If this takes long, check the names, or specify a backup or a time."
-        )
     time = run.task.query.target.time
     if time and (now - time).total_seconds() < IDLE_SEGMENT_SECONDS:
         return _IDLE_NOTE
+    if run.pod is None or run.pod.age(now) < _SLOW_SEARCH:
+        return ""
+    if run.task.query.deletion:
+        return (
+            "It searches the continuous backup for the deletion, and waits several minutes for a recorder that has "
+            "just stopped. If this takes long, check the names, or specify a backup or a time."
+        )
     return _SLOW_NOTE
 
 

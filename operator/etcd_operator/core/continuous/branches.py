@@ -14,7 +14,7 @@ from etcd_operator.core.continuous.segments import Recording, timeline_id_in, ti
 from etcd_operator.core.continuous.windows import Base
 
 #: Part of each request for consent to a fork. Whether the store will have its origin is known only afterward.
-FIRST_BACKUP_WARNING = "Until the next backup is complete, a rebuild may lack new writes or return earlier data."
+FIRST_BACKUP_WARNING = "Take a backup afterward. Until then, disaster recovery can return the earlier data."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -31,10 +31,10 @@ _MEMORY_PER_QUOTA_BYTE = 0.5
 def replay_stages(container: str) -> tuple[Stage, ...]:
     """Return the stages of a container that downloads a base and merges the segments into it."""
     return (
-        Stage(container, "Downloading the base", "Downloading"),
-        Stage(container, "Reading the base", "Indexing"),
+        Stage(container, "Downloading the base backup", "Downloading"),
+        Stage(container, "Reading the base backup", "Indexing"),
         Stage(container, "Reading the recorded revisions", "Collecting"),
-        Stage(container, "Merging the revisions into the base", "Merging"),
+        Stage(container, "Merging the revisions into the base backup", "Merging"),
     )
 
 

@@ -244,7 +244,7 @@ def test_recording_continues_during_an_alarm(world: Simulation) -> None:
     world.run(2)
     world.faults.raise_nospace_alarm("a")
     world.run(10, seconds=20)
-    assert "Every moment since" in world.status(*SCHEDULE)["message"]
+    assert " until now." in world.status(*SCHEDULE)["message"]
     target, expected = {"time": timestamp(world.now)}, keys(world)
     world.applications.clear()
     world.user.edit("EtcdCluster", "a", paused=False)

@@ -264,7 +264,7 @@ def test_advice_if_the_operator_cannot_restart(
     assert ("ApiServerBinding red/red" if has_binding else "the prefix /red") in warning
     if operation is restore:
         assert ADVICE in world.status(*RESTORE)["message"]
-        assert "No action is required" not in str(world.status(*RESTORE))
+        assert "AsExpected" not in str(world.status(*RESTORE))
 
 
 @pytest.mark.parametrize("operation", [restore, recover])

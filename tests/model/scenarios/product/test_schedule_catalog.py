@@ -129,7 +129,7 @@ def test_drill_is_reported_again_if_it_writes_after_the_acceptance(world: Simula
     first = store_backup_of_drill(world, last_backup(world))
     if fields:
         wait_for_listing(world)
-        assert "still writes that history" in message(world)
+        assert "If a drill shares this store" in message(world)
     run_schedule(world)
     assert (is_paused(world), printed_source(world)["name"]) == (True, first)
     accept_as_printed(world)

@@ -207,7 +207,7 @@ class SelectionCheck:
         query, message = self._selected.query, self._selected.refusal
         if not message or self._world.bucket.has_lost_objects:
             return ""
-        if "histories, and each could be the latest" in message and self._has_unaccepted_move():
+        if "timelines, and each could be the latest" in message and self._has_unaccepted_move():
             return ""
         if query.name and query.target.revision:
             point = self._point_of(query.name, query.target.revision)

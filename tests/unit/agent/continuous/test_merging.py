@@ -230,7 +230,7 @@ async def test_segment_of_another_history_is_refused(replay: Replay, index: int,
     other.write_randomly(random.Random(2), 20)
     await other.save_segment(replay.store, first, first + 4)
     message = await replay.refusal(21)
-    assert "has another history" in message
+    assert "is from another timeline" in message
     assert f"point is revision {first - 1}." in message
 
 
@@ -246,7 +246,7 @@ async def test_histories_are_not_joined_after_different_deletions(replay: Replay
         await own.save_base(replay.store)
     other.write({b"second": None})
     await other.save_segment(replay.store, 4, other.write({b"third": b""}))
-    assert "has another history" in await replay.refusal(4)
+    assert "is from another timeline" in await replay.refusal(4)
 
 
 async def test_base_whose_last_deletion_was_compacted_away_does_not_continue_with_a_put(replay: Replay) -> None:
@@ -258,7 +258,7 @@ async def test_base_whose_last_deletion_was_compacted_away_does_not_continue_wit
     await own.save_base(replay.store, {b"key": entries, b"meta": {b"finishedCompactRev": revision_name(3)}})
     other.write({b"put": b""})
     await other.save_segment(replay.store, 4, other.write({b"later": b""}))
-    assert "has another history" in await replay.refusal(4)
+    assert "is from another timeline" in await replay.refusal(4)
 
 
 @pytest.mark.parametrize("value", [b"put", None])
@@ -361,7 +361,7 @@ async def test_base_that_has_compacted_another_deletion_is_not_joined(
     await own.save_base(replay.store, {b"key": own.entries(own.revision, compaction=own.revision)})
     last = other.write({b"later": b""})
     await other.save_segment(replay.store, 2 if has_earlier_segments else last, last)
-    assert "has another history" in await replay.refusal(last)
+    assert "is from another timeline" in await replay.refusal(last)
 
 
 def test_checksum_is_the_one_that_stored_origins_have() -> None:
@@ -445,7 +445,7 @@ async def test_segments_of_two_schedules_are_not_joined_if_their_histories_diffe
     await new.save_segment(replay.store, 2, 2, schedule="second")
     for first in range(3, last + 1, length):
         await new.save_segment(replay.store, first, min(first + length - 1, last), schedule="second")
-    assert "has another history" in await replay.refusal(last)
+    assert "is from another timeline" in await replay.refusal(last)
 
 
 @pytest.mark.parametrize("schedule", ["earlier", "later"])

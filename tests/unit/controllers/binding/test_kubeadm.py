@@ -478,7 +478,7 @@ def test_status_reports_rollout_progress_and_wait_reason() -> None:
     result = build_status(observed, desired_config(observed), None, note="Waiting for node n2.")
     assert (result.phase, result.message) == (
         "RollingOut",
-        "1 of 3 instances are ready and use EtcdCluster a. Waiting for node n2.",
+        "1 of 3 instances is ready and uses EtcdCluster a. Waiting for node n2.",
     )
     assert result.ready_instances == "1/3"
 
@@ -757,7 +757,7 @@ def test_bound_status_reports_wait_reason() -> None:
     observed = observe_nodes(configured_node("n1"))
     note = "Pod kube-system/external-etcd-n1 is pending on node n1 (ImagePullBackOff)."
     result = build_status(observed, desired_config(observed), None, note=note)
-    assert (result.phase, result.message) == ("Bound", f"1 of 1 instances are ready and use EtcdCluster a. {note}")
+    assert (result.phase, result.message) == ("Bound", f"1 of 1 instance is ready and uses EtcdCluster a. {note}")
 
 
 def test_agent_finishes_while_injected_sidecar_runs() -> None:

@@ -80,7 +80,7 @@ VERIFIED = agent_result({"target_cluster_id": COPY_ID, "digest": "d", **CONTENTS
 MISMATCH = agent_error("A key differs.", retryable=False)
 NOT_FENCED = agent_error("The target accepts writes.", retryable=False, code=ErrorCode.TARGET_NOT_FENCED)
 
-OPEN_TARGET = "open the target"
+OPEN_TARGET = "enable writes on the target"
 START_LIFT = "create Pod m-lift-new"
 START_VERIFY = "create Pod m-verify-new"
 WRITE_RECORD = "apply Secret etcd-fence-uid-m"
@@ -288,7 +288,7 @@ def test_wrong_id_starts_no_cutover_and_keeps_the_id() -> None:
     )
     status = build_status(observed, plan_migration(observed))
     assert (status.phase, status.cutover_id) == ("ReadyForCutover", CUTOVER_ID)
-    assert "spec.confirm is not that of status.cutoverID" in str(status.message)
+    assert "spec.confirm does not match status.cutoverID" in str(status.message)
     assert f"`kubectl etcd migrate cutover m -n ns`, or set spec.confirm to {CUTOVER_ID}." in str(status.message)
 
 

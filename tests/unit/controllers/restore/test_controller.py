@@ -122,7 +122,7 @@ def test_restore_passes_through_all_states(world: World) -> None:
         world.progress(state)
         world.settle()
         assert world.status()["phase"] == state
-    kept = f"EtcdBackup {world.snapshot()} also contains the previous data"
+    kept = f"The previous data is in EtcdBackup {world.snapshot()}"
     assert kept in world.status()["conditions"][0]["message"]
     assert world.named("EtcdRestore", "back")["metadata"]["finalizers"] == []
     assert [event.split(":")[0] for event in world.events] == [

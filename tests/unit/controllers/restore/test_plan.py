@@ -217,7 +217,7 @@ def test_rollback_overtakes_only_a_restore_that_reported_its_switch(fields: Mani
         (
             restore_observation(cluster(state="Completed")),
             "Completed",
-            "Cluster progress. To undo this, create an EtcdRestore with from.beforeRestore: back.",
+            "Cluster progress. To roll back, create an EtcdRestore with from.beforeRestore: back.",
         ),
         (restore_observation(cluster(state="Completed"), for_migration=True), "Completed", "Cluster progress."),
         (restore_observation(cluster(state="Failed")), "Failed", "Cluster progress."),

@@ -120,7 +120,7 @@ def test_delay_after_repeated_gaps_is_reported() -> None:
     timelapse = Timelapse(100, {"keepLast": 7}, gap_every=timedelta(minutes=1))
     problem = find_recording_problem(timelapse.run(timedelta(minutes=20), step=timedelta(minutes=1)))
     assert problem is not None
-    assert (problem.transient, "The next one starts at" in problem.message) == (False, True)
+    assert (problem.transient, "The next base backup starts at" in problem.message) == (False, True)
     assert "`kubectl etcd backup " in problem.message
 
 

@@ -172,7 +172,7 @@ def test_backup_with_unknown_key_ages_is_offered_beside_the_last_checked_one() -
     world.run(0, revision=5001, internal=NO_KEY_AGES)
     status = world.named("EtcdBackupSchedule", "a")["status"]
     assert [backup["keys"] for backup in status["heldBackups"]] == [200, 5000]
-    assert "most keys without a lease were deleted" in status["message"]
+    assert "Most keys without a lease were deleted." in status["message"]
 
 
 def test_backup_with_unknown_key_ages_can_be_accepted() -> None:
@@ -216,7 +216,7 @@ def test_message_counts_the_rest_of_many_held_backups() -> None:
     world = Scheduled()
     for start in range(0, 8000, 1000):
         run_with_keys(world, start + 900, range(start, start + 900))
-    assert "cluster ID e1) and 2 more." in world.named("EtcdBackupSchedule", "a")["status"]["message"]
+    assert "timeline e1) and 2 more." in world.named("EtcdBackupSchedule", "a")["status"]["message"]
 
 
 def test_backup_with_unknown_key_ages_does_not_end_a_pause() -> None:

@@ -371,10 +371,10 @@ def test_late_recorder_gives_its_cause_before_the_schedule_is_degraded(interval:
     observed = recorded(1, continuous={"enabled": True, "interval": interval})
     assert observed.recorder.report is not None
     report = replace(observed.recorder.report, lag_seconds=lag_seconds, problem="The store is down.")
-    assert "The store is down. Every moment from" in message_of(with_recorder(observed, report=report))
+    assert "The store is down. The recovery window is from" in message_of(with_recorder(observed, report=report))
 
 
 def test_no_delay_is_reported_while_the_base_after_a_gap_is_running() -> None:
     earlier = backup_series(5, every=timedelta(minutes=2), last=NOW - timedelta(minutes=30), revision=50, is_extra=True)
     observed = recording_until(150, *earlier, make_backup(NOW, state="running", is_extra=True))
-    assert "Waiting for a backup" in message_of(observed)
+    assert "waiting for a base backup" in message_of(observed)

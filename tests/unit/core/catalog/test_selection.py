@@ -252,7 +252,7 @@ def test_writes_of_a_timeline_without_a_base_are_not_skipped(cluster: KnownClust
     asked = Query(cluster=cluster, schedule=schedule)
     assert candidates(stored, asked) == [(name_at(60), 300)]
     message = refusal(stored, asked).message
-    assert f"Cannot restore the writes of cluster ID c1, which were recorded until {timestamp(at(101))}" in message
+    assert f"Cannot restore the writes of timeline c1, which were recorded until {timestamp(at(101))}" in message
     assert "continues another" not in message
 
 
@@ -263,7 +263,7 @@ def test_cluster_that_was_lost_before_any_backup_is_told_how_to_start_empty() ->
 def test_timeline_without_a_base_hides_no_other_history() -> None:
     stored = catalog(*PRODUCTION, *DRILL, segments("c1", 9001, 9005, 100, 101), segments("c2", 9901, 9905, 102, 103))
     assert candidates(stored) == [(name_at(61), 9100), (name_at(60), 300)]
-    assert re.search("cluster ID c1.* c2, which", refusal(stored).message)
+    assert re.search("timeline c1.* c2, which", refusal(stored).message)
 
 
 def test_choice_gives_up_the_writes_without_a_base() -> None:
@@ -393,7 +393,7 @@ def test_old_markers_of_a_copy_are_no_history_after_the_original_is_restored() -
 def test_writes_of_a_copy_are_not_presented_as_those_of_the_original() -> None:
     copy = markers(forked("a1", 100, "d1", 30) + started("d1", 100, 5000), cluster="copy")
     stored = catalog(*PRODUCTION, *copy, segments("d1", 5001, 5005, 31, 95))
-    assert "Cluster ID d1 of ns/copy" in refusal(stored).message
+    assert "Timeline d1 of ns/copy" in refusal(stored).message
     result = select(stored, query(target=Target(revision=5005)), NOW)
     assert isinstance(result, Point)
     assert (result.to_result()["cluster"], result.to_result()["cluster_id"]) == ("copy", "d1")
@@ -443,7 +443,7 @@ def test_writes_without_a_base_hide_no_other_candidate() -> None:
     assert candidates(catalog(*WIPED, recorded)) == [(name_at(0), 100), (name_at(60), 200)]
     only_snapshot = catalog(SAFETY_SNAPSHOT, recorded)
     assert candidates(only_snapshot) == [(name_at(90), 300)]
-    assert "writes of cluster ID c1" in refusal(only_snapshot).message
+    assert "writes of timeline c1" in refusal(only_snapshot).message
 
 
 def test_safety_snapshot_among_several_histories_is_labeled() -> None:
@@ -531,7 +531,7 @@ def backup_in(site: str, cluster_id: str, minute: int, revision: int, history: t
 
 
 def marked_as_copies(stored: Catalog) -> list[str]:
-    return re.findall(r"Cluster ID (\w+)[^.]*a drill or a failover", refusal(stored).message)
+    return re.findall(r"Timeline (\w+)[^.]*a drill or a failover", refusal(stored).message)
 
 
 ORIGINAL = backup_in("east", "a1", 0, 100)
@@ -780,7 +780,7 @@ def test_refused_time_names_the_last_own_backup_outside_a_window(minute: int, ex
     )
     stored = catalog(*backups, *windows, backup("b1", 125, 5, cluster="b"))
     message = refusal(stored, query(name=name, target=Target(time=at(minute)))).message
-    named = re.findall(r"last backup of ns/a before that time is (\S+) \(cluster ID a1, 100 keys", message)
+    named = re.findall(r"last backup of ns/a before that time is (\S+) \(timeline a1, 100 keys", message)
     assert named == ([name_at(expected)] if expected else [])
 
 

@@ -96,7 +96,7 @@ def test_each_timeline_is_offered_with_its_own_recorded_writes() -> None:
     stored = catalog(*PRODUCTION, segments("a1", 101, 260, 0, 70), COPY, segments("b2", 141, 400, 80, 99))
     offers = re.findall(r"from\.name (\S+) and from\.revision (\d+)", refusal(stored))
     assert offers == [(name_at(60), "260"), (name_at(90), "400")]
-    assert "Several histories" in refusal(stored, target=Target(revision=250))
+    assert "Several timelines" in refusal(stored, target=Target(revision=250))
     assert chosen(stored, target=Target(time=at(95))) == name_at(90)
 
 

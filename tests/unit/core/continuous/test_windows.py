@@ -120,13 +120,13 @@ def test_invalid_revisions_affect_only_the_period_between_their_bases() -> None:
 def test_target_in_two_timelines_is_ambiguous() -> None:
     bases = [base(5, 2), base(6, 62, timeline="ns.b")]
     stored = recording(span(1, 30, 0, 50), span(1, 30, 60, 70, timeline="ns.b"))
-    assert "Several histories" in choice(Target(revision=20), bases, stored)
+    assert "Several timelines" in choice(Target(revision=20), bases, stored)
     assert choice(Target(time=at(65)), bases, stored) == "b6"
 
 
 def test_latest_point_is_refused_while_a_newer_timeline_has_no_base() -> None:
     stored = recording(span(1, 30, 0, 50), span(99, 100, 60, 70, timeline="ns.b"))
-    assert "cluster ID b, which were recorded until 2026-01-01T00:01:10Z" in choice(Target(), [base(5, 2)], stored)
+    assert "timeline b, which were recorded until 2026-01-01T00:01:10Z" in choice(Target(), [base(5, 2)], stored)
 
 
 @pytest.mark.parametrize(

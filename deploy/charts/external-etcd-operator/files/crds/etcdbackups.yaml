@@ -23,7 +23,7 @@ spec:
         - name: Cluster
           type: string
           jsonPath: .spec.clusterRef.name
-          description: Source EtcdCluster
+          description: EtcdCluster to back up
         - name: Status
           type: string
           jsonPath: .status.phase
@@ -497,9 +497,9 @@ spec:
                   default: Retain
                 acceptClusterID:
                   description: |-
-                    The EtcdCluster's status.clusterID, to accept its data in place of all that the store has of it. Immutable.
+                    The EtcdCluster's status.clusterID, to accept its data as the cluster's latest in the store. Immutable.
 
-                    A rebuild then uses this data without asking, and earlier backups can expire. kubectl etcd accept sets this field.
+                    A restore of the latest data then uses it, and earlier backups can expire. kubectl etcd accept sets this field.
                   type: string
                   maxLength: 16
                   pattern: ^[0-9a-f]{1,16}$
@@ -751,13 +751,13 @@ spec:
                           format: date-time
                           maxLength: 64
                         histories:
-                          description: The histories that have data and that no restore or acceptance has ended.
+                          description: The timelines that have data and that no restore or acceptance has ended.
                             Normally there is one.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic
                           items:
-                            description: The last point that can be restored from a history or a backup.
+                            description: The last point that can be restored from a timeline or a backup.
                             type: object
                             required:
                               - clusterID
@@ -769,7 +769,7 @@ spec:
                                 type: string
                                 maxLength: 512
                               lastTime:
-                                description: Last time at which the history is known to have existed.
+                                description: Last time at which the timeline is known to have existed.
                                 type: string
                                 format: date-time
                                 maxLength: 64
@@ -779,8 +779,7 @@ spec:
                                 format: date-time
                                 maxLength: 64
                               backup:
-                                description: Name of the stored backup to start from. Omitted if the history has
-                                  no usable backup.
+                                description: Name of the base backup. Omitted if the timeline has no usable backup.
                                 type: string
                                 maxLength: 512
                               revision:
@@ -793,7 +792,7 @@ spec:
                                 description: Whether the point includes writes that were recorded after the backup.
                                 type: boolean
                               inherited:
-                                description: Whether the history has stored nothing, so that the point is the one
+                                description: Whether the timeline has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
                               mayBeDrill:
@@ -801,15 +800,15 @@ spec:
                                   another, as in a drill or a failover.
                                 type: boolean
                         omittedHistories:
-                          description: Number of further histories that are not listed.
+                          description: Number of further timelines that are not listed.
                           type: integer
                         heldBackups:
-                          description: Backups whose data the latest point of the only history may lack.
+                          description: Backups whose data the latest point of the only timeline may lack.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic
                           items:
-                            description: The last point that can be restored from a history or a backup.
+                            description: The last point that can be restored from a timeline or a backup.
                             type: object
                             required:
                               - clusterID
@@ -821,7 +820,7 @@ spec:
                                 type: string
                                 maxLength: 512
                               lastTime:
-                                description: Last time at which the history is known to have existed.
+                                description: Last time at which the timeline is known to have existed.
                                 type: string
                                 format: date-time
                                 maxLength: 64
@@ -831,8 +830,7 @@ spec:
                                 format: date-time
                                 maxLength: 64
                               backup:
-                                description: Name of the stored backup to start from. Omitted if the history has
-                                  no usable backup.
+                                description: Name of the base backup. Omitted if the timeline has no usable backup.
                                 type: string
                                 maxLength: 512
                               revision:
@@ -845,7 +843,7 @@ spec:
                                 description: Whether the point includes writes that were recorded after the backup.
                                 type: boolean
                               inherited:
-                                description: Whether the history has stored nothing, so that the point is the one
+                                description: Whether the timeline has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
                               mayBeDrill:

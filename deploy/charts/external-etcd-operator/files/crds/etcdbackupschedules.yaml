@@ -23,7 +23,7 @@ spec:
         - name: Cluster
           type: string
           jsonPath: .spec.clusterRef.name
-          description: Source EtcdCluster
+          description: EtcdCluster to back up
         - name: Schedule
           type: string
           jsonPath: .spec.schedule
@@ -437,16 +437,17 @@ spec:
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 continuous:
-                  description: Recording of every revision, which allows a restore to any moment in status.restoreWindows.
+                  description: Continuous backup, which allows point-in-time recovery (PITR) within status.restoreWindows.
                   type: object
                   properties:
                     enabled:
-                      description: Whether a pod records every revision in the store. A volume store must allow
+                      description: Whether a recorder pod writes every revision to the store. A PVC store must allow
                         ReadWriteMany.
                       type: boolean
                       default: false
                     interval:
-                      description: How often new revisions are stored. A disaster can lose the writes of one interval.
+                      description: How often new revisions are stored. It determines the recovery point objective
+                        (RPO).
                       type: string
                       maxLength: 32
                       x-kubernetes-validations:
@@ -533,7 +534,7 @@ spec:
                         ms
                       rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$') && duration(self) >= duration('1m')
                 suspend:
-                  description: If true, no new backups start, and no revisions are recorded.
+                  description: If true, no new backups start, and continuous backup stops.
                   type: boolean
                   default: false
                 maxBackupAge:
@@ -558,7 +559,7 @@ spec:
                       rule: has(self.keepLast) || has(self.maxAge)
                   properties:
                     keepLast:
-                      description: Number of most recent successful backups to retain. The extra bases of spec.continuous
+                      description: Number of most recent successful backups to retain. Extra base backups of spec.continuous
                         do not count.
                       type: integer
                       minimum: 1
@@ -704,7 +705,7 @@ spec:
                     - time
                   properties:
                     name:
-                      description: Name of the backup. For a history that has no usable backup, the name of the
+                      description: Name of the backup. For a timeline that has no usable backup, the name of the
                         folder of segments.
                       type: string
                       maxLength: 512
@@ -724,14 +725,13 @@ spec:
                       description: Number of keys in the snapshot.
                       type: integer
                     clusterID:
-                      description: etcd's cluster ID in hexadecimal.
+                      description: Timeline ID of the backup.
                       type: string
                       maxLength: 512
                 heldBackups:
                   description: Backups whose data the cluster may lack, because most keys were deleted, or because
-                    they belong to another history in the store. They need not have an EtcdBackup. The best one
-                    or two are listed for each etcd cluster ID, and before each loss of most keys or rollback of
-                    the volumes. While this is set, no backup expires.
+                    they belong to another timeline in the store. They need not have an EtcdBackup. While this is
+                    set, no backup expires.
                   type: array
                   maxItems: 8
                   x-kubernetes-list-type: atomic
@@ -743,7 +743,7 @@ spec:
                       - time
                     properties:
                       name:
-                        description: Name of the backup. For a history that has no usable backup, the name of the
+                        description: Name of the backup. For a timeline that has no usable backup, the name of the
                           folder of segments.
                         type: string
                         maxLength: 512
@@ -763,25 +763,24 @@ spec:
                         description: Number of keys in the snapshot.
                         type: integer
                       clusterID:
-                        description: etcd's cluster ID in hexadecimal.
+                        description: Timeline ID of the backup.
                         type: string
                         maxLength: 512
                 restoreWindows:
-                  description: The periods to which spec.continuous allows a restore, oldest first. Only the latest
-                    32 are listed.
+                  description: The recovery windows of continuous backup, oldest first. Only the latest 32 are listed.
                   type: array
                   maxItems: 32
                   x-kubernetes-list-type: atomic
                   items:
-                    description: A period in which every moment can be restored.
+                    description: 'A recovery window: a period in which point-in-time recovery can reach any time.'
                     type: object
                     required:
                       - clusterID
                       - start
                     properties:
                       clusterID:
-                        description: ID of the timeline. It is etcd's cluster ID in hexadecimal, unless the cluster
-                          runs on a copy of its volumes.
+                        description: Timeline ID. It is etcd's cluster ID in hexadecimal, unless the cluster runs
+                          on a copy of its volumes.
                         type: string
                         maxLength: 512
                       start:
@@ -798,7 +797,7 @@ spec:
                         description: Whether the cluster was hibernated before this window, so that the gap is expected.
                         type: boolean
                 lastReplayTest:
-                  description: Result of the latest test of the recorded revisions. See spec.verify.
+                  description: Result of the latest replay test of continuous backup. See spec.verify.
                   type: object
                   required:
                     - backup
@@ -838,13 +837,13 @@ spec:
                           format: date-time
                           maxLength: 64
                         histories:
-                          description: The histories that have data and that no restore or acceptance has ended.
+                          description: The timelines that have data and that no restore or acceptance has ended.
                             Normally there is one.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic
                           items:
-                            description: The last point that can be restored from a history or a backup.
+                            description: The last point that can be restored from a timeline or a backup.
                             type: object
                             required:
                               - clusterID
@@ -856,7 +855,7 @@ spec:
                                 type: string
                                 maxLength: 512
                               lastTime:
-                                description: Last time at which the history is known to have existed.
+                                description: Last time at which the timeline is known to have existed.
                                 type: string
                                 format: date-time
                                 maxLength: 64
@@ -866,8 +865,7 @@ spec:
                                 format: date-time
                                 maxLength: 64
                               backup:
-                                description: Name of the stored backup to start from. Omitted if the history has
-                                  no usable backup.
+                                description: Name of the base backup. Omitted if the timeline has no usable backup.
                                 type: string
                                 maxLength: 512
                               revision:
@@ -880,7 +878,7 @@ spec:
                                 description: Whether the point includes writes that were recorded after the backup.
                                 type: boolean
                               inherited:
-                                description: Whether the history has stored nothing, so that the point is the one
+                                description: Whether the timeline has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
                               mayBeDrill:
@@ -888,15 +886,15 @@ spec:
                                   another, as in a drill or a failover.
                                 type: boolean
                         omittedHistories:
-                          description: Number of further histories that are not listed.
+                          description: Number of further timelines that are not listed.
                           type: integer
                         heldBackups:
-                          description: Backups whose data the latest point of the only history may lack.
+                          description: Backups whose data the latest point of the only timeline may lack.
                           type: array
                           maxItems: 8
                           x-kubernetes-list-type: atomic
                           items:
-                            description: The last point that can be restored from a history or a backup.
+                            description: The last point that can be restored from a timeline or a backup.
                             type: object
                             required:
                               - clusterID
@@ -908,7 +906,7 @@ spec:
                                 type: string
                                 maxLength: 512
                               lastTime:
-                                description: Last time at which the history is known to have existed.
+                                description: Last time at which the timeline is known to have existed.
                                 type: string
                                 format: date-time
                                 maxLength: 64
@@ -918,8 +916,7 @@ spec:
                                 format: date-time
                                 maxLength: 64
                               backup:
-                                description: Name of the stored backup to start from. Omitted if the history has
-                                  no usable backup.
+                                description: Name of the base backup. Omitted if the timeline has no usable backup.
                                 type: string
                                 maxLength: 512
                               revision:
@@ -932,7 +929,7 @@ spec:
                                 description: Whether the point includes writes that were recorded after the backup.
                                 type: boolean
                               inherited:
-                                description: Whether the history has stored nothing, so that the point is the one
+                                description: Whether the timeline has stored nothing, so that the point is the one
                                   that it started with.
                                 type: boolean
                               mayBeDrill:

@@ -46,7 +46,7 @@ _API_SERVER_LABELS = {"component": "kube-apiserver", "tier": "control-plane"}
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 #: The ConfigMap that `kubeadm upgrade` and `kubeadm join` read (kubeadm, app/constants/constants.go).
 _KUBEADM_CONFIG_MAP = "kubeadm-config"
-#: The target cluster may be slow to reach or may no longer exist.
+#: The kubeadm cluster may be slow to reach or may no longer exist.
 _REQUEST_TIMEOUT_SECONDS = 5.0
 #: For all requests of one observation, including all pages of its lists.
 READ_TIMEOUT_SECONDS = 15.0
@@ -68,7 +68,7 @@ class _CachedClient:
 
 
 class ControlPlanes:
-    """Connects to and reads the target clusters of all kubeadm bindings."""
+    """Connects to and reads the kubeadm clusters of all kubeadm bindings."""
 
     def __init__(self, kube: Kube, networks: Sequence[Network] = ()) -> None:
         """Create the reader.
@@ -88,7 +88,7 @@ class ControlPlanes:
             await cached.kube.close()
 
     async def _connect(self, binding: ApiServerBinding, target: KubeadmTarget) -> Kube | Problem:
-        """Return the client for the binding's target cluster, or why it cannot be created."""
+        """Return the client for the binding's kubeadm cluster, or why it cannot be created."""
         metadata = binding.metadata
         reference = target.kubeconfig_ref
         secret = await self._kube.get(SECRETS, metadata.namespace, reference.name)
@@ -143,23 +143,23 @@ class ControlPlanes:
                 nodes = await asyncio.gather(*(_with_heartbeat(kube, node) for node in plane.nodes))
                 return replace(plane, nodes=tuple(nodes))
         except TimeoutError:
-            message = f"Cannot read the target cluster within {READ_TIMEOUT_SECONDS:.0f} seconds."
+            message = f"Cannot read the kubeadm cluster within {READ_TIMEOUT_SECONDS:.0f} seconds."
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
         except (TooLarge, InvalidObjectError) as error:
             message = (
-                f"Cannot use a response of the target cluster ({error}). Check that kubeadm.nodeSelector"
+                f"Cannot use a response of the kubeadm cluster ({error}). Check that kubeadm.nodeSelector"
                 " selects only control plane nodes, and that the kubeconfig points to a kube-apiserver."
             )
             return Problem(reason=Reason.TARGET_RESPONSE_INVALID, message=message)
         except (Forbidden, Unauthorized) as error:
             message = (
-                f"The target cluster denied access ({error.message}). Store an administrator kubeconfig in Secret"
+                f"The kubeadm cluster denied access ({error.message}). Store an administrator kubeconfig in Secret"
                 f" {target.kubeconfig_ref.name}."
             )
             return Problem(reason=Reason.KUBECONFIG_FORBIDDEN, message=message)
         except KubeError as error:
             log.info("control_plane.unreachable", error=str(error))
-            message = f"Cannot reach the target cluster with Secret {target.kubeconfig_ref.name}. {_cause(error)}"
+            message = f"Cannot reach the kubeadm cluster with Secret {target.kubeconfig_ref.name}. {_cause(error)}"
             return Problem(reason=Reason.API_SERVER_UNREACHABLE, message=message, transient=True)
 
     async def _read(self, kube: Kube, target: KubeadmTarget) -> ControlPlane:

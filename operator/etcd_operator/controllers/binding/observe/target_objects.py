@@ -1,4 +1,4 @@
-"""The fields that the operator reads from the objects of a target cluster, with their types and limits.
+"""The fields that the operator reads from the objects of a kubeadm cluster, with their types and limits.
 
 The user's kubeconfig can point to any server, so the responses are untrusted. Fields that are not listed are dropped.
 """
@@ -143,7 +143,7 @@ _SCHEMAS: dict[str, TypeAdapter[Any]] = {
 
 
 class InvalidObjectError(Exception):
-    """An object of the target cluster is malformed or too large. The message quotes none of its values."""
+    """An object of the kubeadm cluster is malformed or too large. The message quotes none of its values."""
 
 
 def known_fields(kind: str, raw: Manifest) -> Manifest:

@@ -119,7 +119,7 @@ def check_nodes_exist(observed: Observation, desired: EtcdClientConfig | None) -
             remedy = "Correct spec.kubeadm.nodeSelector of the EtcdMigration."
         return Problem(
             reason=Reason.TARGET_NOT_FOUND,
-            message=f"No node in the target cluster has the labels {labels}. {remedy}",
+            message=f"No node in the kubeadm cluster has the labels {labels}. {remedy}",
         )
     if not any(node.api_server for node in observed.nodes):
         return Problem(

@@ -40,7 +40,7 @@ def retry_withdrawal(observed: Observation, problem: Problem | None) -> BindingP
         return replace(RETRY, waiting=f"Waiting up to {minutes} minutes to delete the node agents. {cause}")
     message = (
         f"Cannot delete the node agents. {cause} If the migration was canceled, delete the pods and Secrets"
-        " kube-system/external-etcd-NODE in the target cluster."
+        " kube-system/external-etcd-NODE in the kubeadm cluster."
     )
     return BindingPlan(events=(_revert_failed(message),))
 

@@ -152,7 +152,7 @@ def certificate_files(observed: Observation, desired: EtcdClientConfig) -> dict[
 
 
 def is_reservation_published(observed: Observation, desired: EtcdClientConfig) -> bool:
-    """Return whether the status names the target cluster and the arguments, which must precede any change of a node."""
+    """Return whether the status names the kubeadm cluster and the arguments, as it must before a node changes."""
     plane = observed.control_plane
     return plane is not None and observed.binding.status.target_uid == plane.uid and is_published(observed, desired)
 

@@ -424,7 +424,7 @@ def _plan_unresponsive(observed: Observation, node: ControlPlaneNode, agent: Pod
             return _NodePlan("Pending", waiting_for=_starting(node))
         message = (
             f"{pod} did not report within {timeout.total_seconds():.0f} seconds{waiting_reason(agent)}. Check its"
-            " events in the target cluster, and that kubectl logs works for it."
+            " events in the kubeadm cluster, and that kubectl logs works for it."
         )
         return _NodePlan("Pending", problem=Problem(reason=Reason.AGENT_STUCK, message=message))
     message = f"{pod} does not report, so its API server would not switch. Check the node, then repeat the cutover."

@@ -393,8 +393,8 @@ def _check_host_cluster(observed: Observation, desired: EtcdClientConfig | None)
         remedy = "" if is_migration else " To skip the check, set spec.allowHostCluster to true."
         return Problem(
             reason=Reason.HOST_CLUSTER,
-            message="The target may be the API server of the operator's own cluster. The operator needs permission to"
-            f" read {unreadable_resource} to check this.{remedy}",
+            message="The operator cannot check whether this is the API server of its own cluster. Give it permission to"
+            f" read {unreadable_resource}.{remedy}",
         )
     addresses = observed.host_addresses or frozenset()
     host_pods = [pod.name for pod in observed.pods if pod.ips & addresses]

@@ -54,7 +54,7 @@ class StartAgent(Step):
     files: Mapping[str, bytes] = field(repr=False)
 
     def action(self) -> str:
-        return f"start Pod {KUBE_SYSTEM}/{agent_name(self.node)} in the target cluster"
+        return f"start Pod {KUBE_SYSTEM}/{agent_name(self.node)} in the kubeadm cluster"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -66,7 +66,7 @@ class DeleteAgent(Step):
     drifted: bool = False
 
     def action(self) -> str:
-        return f"delete Pod {KUBE_SYSTEM}/{self.pod.name} in the target cluster"
+        return f"delete Pod {KUBE_SYSTEM}/{self.pod.name} in the kubeadm cluster"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -76,7 +76,7 @@ class DeleteAgentSecret(Step):
     name: str
 
     def action(self) -> str:
-        return f"delete Secret {KUBE_SYSTEM}/{self.name} in the target cluster"
+        return f"delete Secret {KUBE_SYSTEM}/{self.name} in the kubeadm cluster"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -87,7 +87,7 @@ class PatchKubeadmConfig(Step):
     body: Manifest
 
     def action(self) -> str:
-        return f"patch ConfigMap {KUBE_SYSTEM}/{self.name} in the target cluster"
+        return f"patch ConfigMap {KUBE_SYSTEM}/{self.name} in the kubeadm cluster"
 
 
 AgentStep = StartAgent | DeleteAgent | DeleteAgentSecret

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.cluster.status import Endpoints
 from etcd_operator.controllers.binding.state.observation import Observation, published_flags
 from etcd_operator.core.apiserver import arguments, task
 from etcd_operator.core.apiserver.identity import BindingIdentity
@@ -142,24 +143,28 @@ def desired_servers(observed: Observation) -> tuple[str, ...]:
 
 
 def _servers(observed: Observation) -> tuple[str, ...]:
-    """Return the URLs for --etcd-servers. A member is added only as a voter, because learners reject requests.
+    cluster = observed.cluster
+    endpoints = cluster.status.endpoints if cluster else None
+    if cluster is None or endpoints is None or cluster.status.bootstrap is None:
+        return ()
+    if observed.binding.spec.endpoints == "Members":
+        return _member_urls(observed, cluster, endpoints)
+    if observed.binding.spec.target.kubeadm is not None:
+        return endpoints.external or ()
+    return (endpoints.client,) if endpoints.client else ()
+
+
+def _member_urls(observed: Observation, cluster: EtcdCluster, endpoints: Endpoints) -> tuple[str, ...]:
+    """Return the URLs of the members. A member is added only as a voter, because learners reject requests.
 
     A listed member stays listed while it is unhealthy or its role is unknown, which avoids API server restarts. A
     replaced member keeps its URL but temporarily leaves etcd's member list. Therefore, no URL is removed while the
     cluster has fewer members than `spec.members`.
     """
-    cluster = observed.cluster
-    endpoints = cluster.status.endpoints if cluster else None
-    if cluster is None or endpoints is None or cluster.status.bootstrap is None:
-        return ()
-    is_external = observed.binding.spec.target.kubeadm is not None
-    if observed.binding.spec.endpoints == "Proxy":
-        internal_urls = (endpoints.client,) if endpoints.client else ()
-        return (endpoints.external or ()) if is_external else internal_urls
     proxy_urls = {endpoints.client, *(endpoints.external or ())}
     previous_urls = [url for url in published_servers(observed) if url not in proxy_urls]
     voters = {member.name for member in cluster.status.members if member.role == "Voter"}
-    if is_external:
+    if observed.binding.spec.target.kubeadm is not None:
         members = [(member.external, member.name) for member in cluster.status.members if member.external]
     else:
         members = [(url, _host(url).split(".")[0]) for url in endpoints.members]

@@ -98,7 +98,7 @@ class BindingSummary:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ControlPlaneNode:
-    """A control plane node of the target cluster.
+    """A control plane node of the kubeadm cluster.
 
     Attributes:
         ready: Whether the Node is Ready.

@@ -8,7 +8,7 @@ import json
 from http import HTTPStatus
 
 #: The environment variable with the path of the public key of the members' tokens. Without it, only etcd checks them.
-TOKEN_PUBLIC_KEY = "TOKEN_PUBLIC_KEY"  # noqa: S105 - not a secret
+TOKEN_PUBLIC_KEY = "TOKEN_PUBLIC_KEY"
 #: The period of the next three limits, each of which applies to one source address at one proxy.
 LOGIN_PERIOD_SECONDS = 10
 #: Logins with credentials that have not succeeded from that address: with the same credentials, and with any.

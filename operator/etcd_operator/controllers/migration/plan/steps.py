@@ -37,7 +37,7 @@ class OpenTarget(FenceStep):
     """Disarm the alarm that blocks writes to the target EtcdCluster."""
 
     def action(self) -> str:
-        return "open the target"
+        return "enable writes on the target"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

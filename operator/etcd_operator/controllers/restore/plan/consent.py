@@ -39,9 +39,10 @@ def check_same_data(observed: Observation) -> Problem | None:
     is_refused = _is_refused(observed, RestoreReason.SUPERSEDED)
     if not is_refused and not (observed.awaits_submission and _has_other_data(observed, cluster)):
         return None
+    change = "created" if observed.is_cluster_newer else "restored or recovered"
     message = (
-        f"The restore changed no data, because EtcdCluster {name} was created, restored or recovered after this "
-        f"restore was requested. {_RETRY_HINT}"
+        f"The restore changed no data, because EtcdCluster {name} was {change} after this restore was requested. "
+        f"{_RETRY_HINT}"
     )
     if observed.needs_empty_cluster:
         message = (

@@ -2,7 +2,7 @@
 
 An in-place restore is requested with an annotation on the EtcdCluster, whose status reports the progress. A restore
 therefore resumes after an operator crash. These rules check the preconditions and submit the request. The EtcdCluster
-controller does the rest, including the cutover, in which the members switch to the restored data.
+controller does the rest: it stages the data, and restarts the members with it.
 """
 
 from collections.abc import Callable
@@ -87,8 +87,8 @@ def _skip_finished_request(observed: Observation) -> Outcome:
     else:
         return None
     message = (
-        "This restore was skipped and changed no data, because an earlier EtcdRestore with the same name and the same "
-        f"source {outcome}. This object does not become Ready, and you can delete it. "
+        "This restore was skipped and changed no data, because an earlier EtcdRestore with the same name and source "
+        f"{outcome}. This object does not become Ready, and you can delete it. "
         "To restore again, create an EtcdRestore with a different name."
     )
     return Problem(reason=RestoreReason.ALREADY_FINISHED, message=message)
@@ -248,12 +248,20 @@ def _submit_request(observed: Observation) -> Outcome:
             "only_if_empty": observed.needs_empty_cluster or None,
         }
         request = request.model_copy(update=limits)
+    event = Event(type="Normal", reason="Restoring", message=_describe_start(observed, data))
+    return Plan(steps=submit(observed, request, event))
+
+
+def _describe_start(observed: Observation, data: str) -> str:
     message = f"Restoring {data} to EtcdCluster {observed.cluster_name}."
+    if observed.needs_empty_cluster or observed.restore.is_for_migration:
+        return message  # No data is replaced.
     if observed.restore.spec.safety_snapshot and observed.snapshot is None:
         cause = "no member can serve the restored data" if observed.undone_restore else "no member has data"
         message += f" No safety snapshot was taken, because {cause}."
-    event = Event(type="Normal", reason="Restoring", message=sentences(message, FIRST_BACKUP_WARNING))
-    return Plan(steps=submit(observed, request, event))
+    # A schedule takes that backup by itself.
+    has_active_schedule = any(not schedule.suspend for schedule in observed.schedules.values())
+    return message if has_active_schedule else sentences(message, FIRST_BACKUP_WARNING)
 
 
 _RULES: tuple[Rule, ...] = (

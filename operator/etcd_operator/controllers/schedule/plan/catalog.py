@@ -1,10 +1,9 @@
 """Compares the schedule's view with what its pods have last found in the store, and explains a pause of retention.
 
 A report is as old as its listing. Restores and acceptances that came later are applied to it here. A report that would
-make a rebuild ask ends only with an acceptance that the store has, or with the next report.
+make disaster recovery ask for a choice ends only with an acceptance that the store has, or with the next report.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
@@ -13,7 +12,7 @@ from etcd_operator.controllers.schedule.plan.store_check import checked_catalog
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.backup.restore_history import forks
 from etcd_operator.core.backup.store_access import store_identity
-from etcd_operator.core.backup.succession import HOLD_EXPLANATION, Contents, describe_backups
+from etcd_operator.core.backup.succession import Contents, describe_backups
 from etcd_operator.core.catalog.selection import (
     LATER_WRITES_ADVICE,
     Query,
@@ -103,41 +102,38 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     command = f"`kubectl etcd accept -n {metadata.namespace} {cluster} --schedule {metadata.name}`"
     if pause.is_unconfirmed:
         return (
-            "Retention is paused, and a rebuild would ask which data to restore, because the store does not show that "
-            f"the restored data has replaced cluster ID {list_names([head.cluster_id for head in pause.histories])}. "
-            f"If it is a drill, give it its own prefix or path. If it is production, run {command}."
+            "Retention is paused, because the store does not show that the restored data has replaced timeline "
+            f"{list_names([head.cluster_id for head in pause.histories])}. If this cluster is production, run "
+            f"{command}. If it is a drill, give it its own prefix or path."
         )
     acceptance = f"To keep the present data instead, and let earlier backups expire, run {command}."
     if pause.histories:
-        amount = "another history" if len(pause.histories) == 1 else "other histories"
+        amount = "another timeline" if len(pause.histories) == 1 else "other timelines"
         return sentences(
-            f"Retention is paused, because the store has {amount} of EtcdCluster {cluster}. A restore of the latest "
-            "data would not return what the cluster has now. If the cluster has lost its data, restore it.",
-            "If a drill or another cluster still writes that history, give it its own prefix or path.",
+            f"Retention is paused, because the store has {amount} of EtcdCluster {cluster}.",
+            "If the cluster has lost its data, restore it.",
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
             acceptance,
+            "If a drill shares this store, give it its own prefix or path.",
         )
-    cause = (
-        _describe_held(observed, pause.held) if pause.held else f"the latest backup may lack data. {HOLD_EXPLANATION}"
-    )
+    cause = _describe_held(observed, pause)
     if not pause.stored:
         return f"Retention is paused, because {cause} If data was lost, restore a backup by name. {acceptance}"
     omitted = max(len(pause.held) - len({point.backup for point in pause.stored}), 0)
     return sentences(
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
         "If data was lost, restore it.",
-        LATER_WRITES_ADVICE if observed.has_segments else "",
         describe_candidates(map(candidate_of, pause.stored), query, omitted=omitted),
+        LATER_WRITES_ADVICE if observed.has_segments else "",
         acceptance,
     )
 
 
-def _describe_held(observed: Observation, held: Sequence[Contents]) -> str:
-    last, cause = observed.good_backups[-1].contents, HOLD_EXPLANATION
-    if all(backup.has_segments and backup.keys == 0 for backup in held):
-        cause = "Keys were written and deleted in between. Only the segments have them, so restore to a time."
-    retry = "" if last.key_ages else " The next backup tries again to read the key ages."
-    return f"{describe_backups([last])} may lack the data of {describe_backups(held)}. {cause}{retry}"
+def _describe_held(observed: Observation, pause: Pause) -> str:
+    if not pause.held:  # The summary of the store does not have the cause.
+        return "the latest backup may lack the data of an earlier one in the store."
+    last, loss = observed.good_backups[-1].contents, observed.succession.losses[pause.held[0].name]
+    return f"{describe_backups([last])} may lack the data of {describe_backups(pause.held)}. {loss}"
 
 
 def refuted_backups(observed: Observation) -> list[BackupRecord]:

@@ -154,7 +154,7 @@ def _describe_obstacle(schedule: EtcdBackupSchedule, obstacle: _Obstacle) -> str
             assert volume is not None
             return (
                 f"The recorder and the backups use PersistentVolumeClaim {volume.claim_name} at the same time. Use a"
-                " claim with the access mode ReadWriteMany, or an object store."
+                " PVC with the access mode ReadWriteMany, or an object store."
             )
 
 
@@ -193,8 +193,8 @@ def _needs_base(observed: Observation) -> bool:
 def _has_unstored_history(observed: Observation) -> bool:
     """Whether an EtcdRestore has ended, or a copy of the volumes has started a timeline.
 
-    Only a backup takes that to the store. Until then, a rebuild can return earlier data or has to ask, and lets a
-    failed restore from Git run after all.
+    Only a backup takes that to the store. Until then, disaster recovery can return earlier data or has to ask,
+    and lets a failed restore from Git run after all.
     """
     history = observed.cluster.restore_history or ()
     if observed.is_suspended or not observed.cluster.is_available:
@@ -210,7 +210,7 @@ def _has_unstored_history(observed: Observation) -> bool:
 def _may_share_store_with_original(observed: Observation) -> bool:
     """Whether a first backup could add the history of a short-lived copy to the store of its original.
 
-    That would pause the original's retention, and make its next rebuild ask for a choice.
+    That would pause the original's retention, and make its disaster recovery ask for a choice.
     """
     if observed.backups:
         return False
@@ -274,22 +274,21 @@ def _describe_missing_base(observed: Observation) -> Problem | None:
     if not_before and not_before > observed.at and _extra_base_interval(observed) > EXTRA_BASE_INTERVAL:
         metadata, cluster = observed.schedule.metadata, observed.schedule.spec.cluster_ref.name
         message = (
-            "The latest writes cannot be restored, because the recording keeps having gaps, and each needs a new base. "
-            f"The next one starts at {not_before:%Y-%m-%d %H:%M} UTC. To take it now, run "
+            "The latest writes cannot be restored, because continuous backup has had repeated gaps. "
+            f"The next base backup starts at {not_before:%Y-%m-%d %H:%M} UTC. To take it now, run "
             f"`kubectl etcd backup -n {metadata.namespace} {cluster} --schedule {metadata.name}`."
         )
         return replace(not_recording(""), message=message)
-    return _waiting("Waiting for a backup from which the recorded revisions can be replayed.")
+    return _waiting("Continuous backup is waiting for a base backup.")
 
 
 def describe_last_window(observed: Observation) -> str:
-    """Say which moments of the cluster's present data can be restored. Return "" if none can, or none are recorded."""
+    """State the recovery window of the cluster's present data. Return "" if it has none."""
     windows = [window for window in restore_windows(observed) if window.cluster_id == observed.timeline_id]
     if not windows or not should_record(observed):
         return ""
     start, end = windows[-1].start, windows[-1].end
-    period = f"from {timestamp(start)} until {timestamp(end)}" if end else f"since {timestamp(start)}"
-    return f"Every moment {period} can be restored."
+    return f"The recovery window is from {timestamp(start)} until {timestamp(end) if end else 'now'}."
 
 
 def next_report_seconds(observed: Observation) -> float:
@@ -323,12 +322,12 @@ def _describe_recorder(observed: Observation) -> Problem:
         cause = report.problem[:MAX_CAUSE_CHARACTERS] if report else ""
         return _waiting(sentences("Waiting for the recorder to catch up.", cause))
     return not_recording(
-        report.problem[:MAX_CAUSE_CHARACTERS] or "It cannot keep up. Raise its CPU in spec.helpers.resources."
+        report.problem[:MAX_CAUSE_CHARACTERS] or "The recorder is too slow. Raise its CPU in spec.helpers.resources."
     )
 
 
 def not_recording(cause: str) -> Problem:
-    message = sentences("The latest writes are not recorded.", cause)
+    message = sentences("Continuous backup is not saving the latest writes.", cause)
     return Problem(reason=ScheduleReason.NOT_RECORDING, message=message, requeue_after=BLOCKED_POLL_SECONDS)
 
 

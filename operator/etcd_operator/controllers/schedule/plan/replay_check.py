@@ -73,9 +73,9 @@ def plan_replay_test(observed: Observation) -> Plan:
     problem = None
     if last and last.error:
         message = sentences(
-            f"The revisions before backup {last.backup} failed their test, and cannot be restored.",
+            f"The segments before backup {last.backup} failed their replay test, and cannot be restored.",
             last.error,
-            "The backups are not affected. Check the store. This reason remains until the next test passes.",
+            "The backups are not affected. Check the store: this is reported until the next test passes.",
         )
         problem = Problem(reason=ScheduleReason.REPLAY_TEST_FAILED, message=message)
     if test is None:
@@ -88,5 +88,5 @@ def plan_replay_test(observed: Observation) -> Plan:
 
 
 def not_tested(cause: str) -> Problem:
-    message = sentences("The recorded revisions are not tested.", cause)
+    message = sentences("The replay test of continuous backup cannot run.", cause)
     return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)

@@ -241,14 +241,27 @@ class Observation:
 
     @property
     def succession(self) -> Succession:
-        """How the last good backup compares with the earlier ones that may have data, since the last acceptance.
+        """How the last good backup compares with the earlier ones that may have data, since the last acceptance."""
+        backups = self._comparable_backups()
+        series = [replace(backup.contents, has_segments=self.has_segments) for backup in backups]
+        accepted_at = self.accepted_at
+        later = {backup.name for backup in backups if accepted_at and backup.taken_at >= accepted_at}
+        if accepted_at is None or not later:
+            return compare_backups(series)
+        chosen = [contents for contents in series if contents.name in later]
+        restored = self._restored_backup(series, chosen, accepted_at)
+        succession = compare_backups([restored, *chosen], are_related=True) if restored else compare_backups(chosen)
+        return protect_passed_over(succession, series, later)
 
-        Those include the last recreated EtcdBackup, even if its lookup has not succeeded. After the loss of a
+    def _comparable_backups(self) -> list[BackupRecord]:
+        """Return the backups that may have data, from the last stored acceptance up to the last good backup.
+
+        They include the last recreated EtcdBackup, even if its lookup has not succeeded. After the loss of a
         Kubernetes cluster, it may be the only trace of the real data.
         """
         good = self.good_backups
         if not good:
-            return Succession()
+            return []
         backups = self.backups[: self.backups.index(good[-1]) + 1]
         backups = tuple(backup for backup in backups if not backup.terminating and not backup.is_missing)
         lineage = cluster_lineage(self.cluster)
@@ -259,15 +272,7 @@ class Observation:
         recreated = [backup for backup in backups if backup.recreated]
         if recreated and not recreated[-1].completed:
             names.add(recreated[-1].name)
-        series = [replace(item.contents, has_segments=self.has_segments) for item in backups if item.name in names]
-        accepted_at = self.accepted_at
-        later = {backup.name for backup in backups if accepted_at and backup.taken_at >= accepted_at} & names
-        if accepted_at is None or not later:
-            return compare_backups(series)
-        chosen = [contents for contents in series if contents.name in later]
-        restored = self._restored_backup(series, chosen, accepted_at)
-        succession = compare_backups([restored, *chosen], are_related=True) if restored else compare_backups(chosen)
-        return protect_passed_over(succession, series, later)
+        return [backup for backup in backups if backup.name in names]
 
     def _restored_backup(
         self, series: list[Contents], chosen: list[Contents], accepted_at: datetime
