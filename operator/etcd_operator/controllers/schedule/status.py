@@ -141,59 +141,32 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
         return run_problem
     if observed.running_backups and observed.cluster.is_down_for_hibernation:
         return None  # The backup waits for the cluster.
-    return (
-        _check_running_backup(observed)
-        or _check_last_backup(observed)
-        or _check_retention(observed, pause)
-        or _check_test_restore(observed)
-        or _check_deletions(observed)
-        or _check_cluster_exists(observed)
-    )
-
-
-def _check_running_backup(observed: Observation) -> Problem | None:
-    last = observed.running_backups[-1] if observed.running_backups else None
-    if last is None or not (last.pending or last.stalled):
-        return None
-    state = "has not started" if last.pending else "is not making progress"
-    return Problem(reason=ScheduleReason.BACKUP_PENDING, message=f"EtcdBackup {last.name} {state}. {last.message}")
-
-
-def _check_last_backup(observed: Observation) -> Problem | None:
+    if observed.running_backups and (last := observed.running_backups[-1]).pending:
+        message = f"EtcdBackup {last.name} has not started. {last.message}"
+        return Problem(reason=ScheduleReason.BACKUP_PENDING, message=message)
+    if observed.running_backups and (last := observed.running_backups[-1]).stalled:
+        message = f"EtcdBackup {last.name} is not making progress. {last.message}"
+        return Problem(reason=ScheduleReason.BACKUP_PENDING, message=message)
     finished = [backup for backup in observed.backups if not backup.running and not backup.terminating]
-    if not finished or (last := finished[-1]).good:
-        return None
-    state = "is missing" if last.is_missing else "was not successful"
-    return Problem(reason=ScheduleReason.BACKUP_FAILED, message=f"EtcdBackup {last.name} {state}. {last.message}")
-
-
-def _check_retention(observed: Observation, pause: Pause) -> Problem | None:
-    return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=describe_pause(observed, pause)) if pause else None
-
-
-def _check_test_restore(observed: Observation) -> Problem | None:
-    if not observed.good_backups or not (last := observed.good_backups[-1]).untested:
-        return None
-    message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
-    return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
-
-
-def _check_deletions(observed: Observation) -> Problem | None:
-    for backup in observed.backups:
-        if backup.deletion_blocked and backup not in observed.misconfigured_backups:
-            message = f"EtcdBackup {backup.name} is still terminating. {backup.message}"
-            return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
+    if finished and not (last := finished[-1]).good:
+        message = f"EtcdBackup {last.name} {'is missing' if last.is_missing else 'was not successful'}. {last.message}"
+        return Problem(reason=ScheduleReason.BACKUP_FAILED, message=message)
+    if pause:
+        return Problem(reason=ScheduleReason.RETENTION_PAUSED, message=describe_pause(observed, pause))
+    if observed.good_backups and (last := observed.good_backups[-1]).untested:
+        message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
+        return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
+    undeletable = (backup for backup in observed.backups if backup.deletion_blocked)
+    if blocked := next((backup for backup in undeletable if backup not in observed.misconfigured_backups), None):
+        message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
+        return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
+    if observed.cluster_spec is None:
+        message = (
+            f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
+            "recreate this schedule with another spec.clusterRef."
+        )
+        return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)
     return None
-
-
-def _check_cluster_exists(observed: Observation) -> Problem | None:
-    if observed.cluster_spec is not None:
-        return None
-    message = (
-        f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
-        "recreate this schedule with another spec.clusterRef."
-    )
-    return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)
 
 
 def _describe_locks(locked: list[BackupRecord]) -> str:

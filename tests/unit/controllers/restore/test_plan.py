@@ -61,6 +61,14 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
+@pytest.mark.parametrize("is_suspended", [True, False])
+def test_restore_asks_for_a_backup_only_if_no_schedule_takes_one(is_suspended: bool) -> None:
+    schedules = {"s": ENCRYPTED_SCHEDULE.model_copy(update={"suspend": is_suspended})}
+    step = plan_restore(replace(restore_observation(cluster(), snapshot=GOOD_SNAPSHOT), schedules=schedules)).steps[-1]
+    assert step.event is not None
+    assert ("Take a backup afterward" in step.event.message) == is_suspended
+
+
 def test_finished_restore_acknowledges_an_edit_that_its_status_missed() -> None:
     status = {"phase": "Failed", "message": "The cause.", "observedGeneration": 0, "conditions": [CONDITION]}
     result = refresh_finished_status(restore_observation(cluster(state="Completed"), status=status))

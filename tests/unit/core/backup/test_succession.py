@@ -1,12 +1,13 @@
 """When a later backup may take the place of an earlier one."""
 
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
 from etcd_operator.core.backup.key_ages import KeyAges
-from etcd_operator.core.backup.succession import Contents, Succession, compare_backups, restorable_series
+from etcd_operator.core.backup.succession import Contents, Loss, Succession, compare_backups, restorable_series
 
 
 def contents(revision: int, keys: int = 100, **changes: Any) -> Contents:
@@ -32,9 +33,25 @@ def test_outdated_or_corrupt_backup_is_not_the_latest(last: Contents, is_restora
 def test_empty_base_is_held_if_only_its_segments_have_the_keys() -> None:
     base = contents(1, keys=0, has_segments=True)
     assert compare_backups([base, contents(9, keys=0)]).held == (base,)
+    assert compare_backups([base, contents(9, keys=0)]).losses == {"b1": Loss.ONLY_IN_SEGMENTS}
     assert not compare_backups([base, contents(1, keys=0)]).held
     assert not compare_backups([base, contents(9, keys=1)]).held
     assert not compare_backups([replace(base, has_segments=False), contents(9, keys=0)]).held
+
+
+@pytest.mark.parametrize(
+    ("latest", "loss"),
+    [
+        (contents(9, timeline_id="e2"), Loss.UNRELATED),
+        (contents(2, started_at=datetime(2026, 1, 2, tzinfo=UTC)), Loss.REVISION_DECREASED),
+        (contents(9, keys=10), Loss.KEYS_DELETED),
+        (contents(9, key_ages=KeyAges.of([8] * 100)), Loss.KEYS_REPLACED),
+        (contents(9, key_ages=None), Loss.UNCHECKED),
+    ],
+)
+def test_held_backup_has_its_actual_cause(latest: Contents, loss: Loss) -> None:
+    earlier = contents(5, completed_at=datetime(2026, 1, 1, tzinfo=UTC))
+    assert compare_backups([earlier, latest]).losses == {"b5": loss}
 
 
 def test_largest_backup_is_kept_during_a_gradual_decline() -> None:

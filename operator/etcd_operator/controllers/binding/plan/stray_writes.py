@@ -105,7 +105,7 @@ def check_consent(observed: Observation) -> Problem | None:
     if incident is None or is_acknowledged(observed, incident):
         return None
     if _is_template_stray(observed):
-        message = f"Until you annotate the binding, {target_name(observed.binding)} stays on that etcd."
+        message = f"The annotation also switches {target_name(observed.binding)} back to the EtcdCluster."
     elif nodes := [pod.node for pod, _ in _find_stray_pods(observed) if observed.control_plane]:
         message = f"First restore the flags from status.arguments in the manifest on node {list_names(nodes)}."
     else:
