@@ -66,9 +66,7 @@ def evaluate_backup(observed: Observation, problem: Problem | None) -> BackupRep
         cause = observed.failure_cause
         if _backup_details(observed) and not observed.failed_permanently:
             return _report_completion(observed, test_restore_error=cause)
-        message = f"The backup failed and will not be retried: {cause}"
-        if observed.backup.status.size:
-            message += " Any data that it wrote remains in the store."
+        message = f"The backup failed and will not be retried: {cause} Any data that it wrote remains in the store."
         if observed.has_etcd_error:
             message += f" To check the members, run `kubectl etcd status {observed.backup.spec.cluster_ref.name}`."
         return BackupReport("Failed", BackupReason.FAILED, message)

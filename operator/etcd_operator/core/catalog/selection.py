@@ -144,7 +144,8 @@ def select(catalog: Catalog, query: Query, now: datetime) -> Point | Failed:
         return _refuse(
             ErrorCode.BACKUP_NOT_FOUND,
             f"The store has no backup of {query.cluster.key}, only of {list_names(clusters, limit=3)}.",
-            "Check its prefix or path. To restore another cluster's data, name the store instead of the schedule.",
+            "Check its prefix or path, or use another source.",
+            "To restore another cluster's data, name the store instead of the schedule.",
         )
     if query.name:
         return _select_named(catalog, query)

@@ -114,7 +114,8 @@ def started(manifest: Manifest, report: Manifest | None, **metadata: str) -> Pod
 
 
 def pods(purpose: Purpose, *reports: Manifest | None, task: str = ATTEMPT_ID, **metadata: str) -> tuple[Pod, ...]:
-    manifest = helper_pod(purpose, task, metadata={"name": purpose.value}, spec={}, containers=[{"name": "main"}])
+    container = {"name": "main", "command": ["true"]}
+    manifest = helper_pod(purpose, task, metadata={"name": purpose.value}, spec={}, containers=[container])
     return tuple(started(manifest, report, **metadata) for report in reports)
 
 

@@ -325,7 +325,7 @@ def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], clus
 def test_slow_staging_says_where_to_look(minutes: int, has_advice: bool) -> None:
     observed = restore_observation(cluster(state="Staging", request={}))
     result = build_status(replace(observed, at=NOW + timedelta(minutes=minutes)), None)
-    assert ("kubectl etcd status a" in (result.message or "")) == has_advice
+    assert ("delete pod a-N-restore" in (result.message or "")) == has_advice
 
 
 def test_unprocessed_request_names_the_problem_of_the_cluster() -> None:

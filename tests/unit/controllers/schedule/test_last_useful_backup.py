@@ -151,7 +151,7 @@ def test_message_explains_a_pause_between_backups_of_equal_size() -> None:
     run_with_keys(world, 900, range(900))
     run_with_keys(world, 1900, range(1000, 1900))
     for message in (world.named("EtcdBackupSchedule", "a")["status"]["message"], world.refusal()):
-        assert "deleted or replaced" in message
+        assert "were replaced with new keys" in message
 
 
 @pytest.mark.parametrize(("created_at", "stays_paused"), [(range(900), False), (range(1000, 1900), True)])

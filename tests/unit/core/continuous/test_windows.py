@@ -160,4 +160,4 @@ def test_base_that_may_be_ahead_of_the_recording_gives_no_window() -> None:
 def test_latest_revision_needs_a_base() -> None:
     stored = recording(span(1, 10, 0, 20))
     assert choice(Target(), [base(5, 5)], stored) == "b5"
-    assert "no usable backup" in choice(Target(), [], stored)
+    assert "no usable base backup" in choice(Target(), [], stored)
