@@ -35,7 +35,7 @@ class Loss(StrEnum):
     REVISION_DECREASED = "The revision decreased, as when volumes are reverted to a disk snapshot."
     KEYS_DELETED = "Most keys without a lease were deleted."
     KEYS_REPLACED = "Most keys without a lease were replaced with new keys."
-    ONLY_IN_SEGMENTS = "Keys were written and deleted between the backups. To get them, restore to a point in time."
+    ONLY_IN_SEGMENTS = "Only the segments have the keys that existed between the backups. Restore to a point in time."
     UNCHECKED = "The latest backup could not check whether keys were replaced. The next backup tries again."
 
 

@@ -1,5 +1,6 @@
 """Continuous backup and point-in-time recovery, together with the other operations."""
 
+import re
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -266,7 +267,7 @@ def test_status_says_until_when_it_has_recorded_soon_after_the_recording_stops(w
     world.run(9, seconds=2)
     status = world.status(*SCHEDULE)
     end = status["restoreWindows"][-1]["end"]
-    assert f"until {end} can be restored" in status["message"]
+    assert re.search(rf"The recovery window is from \S+ until {end}\.", status["message"])
     assert datetime.fromisoformat(end) <= stopped_at
     assert not world.is_ready(*SCHEDULE)
 
