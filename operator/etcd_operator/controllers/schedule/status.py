@@ -20,7 +20,7 @@ from etcd_operator.controllers.schedule.state.recording import restore_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
-from etcd_operator.core.problem import Problem, sentences
+from etcd_operator.core.problem import Problem, count_of, sentences
 from etcd_operator.core.timetable import Timetable
 
 #: How far back the sizes of snapshots are compared.
@@ -46,7 +46,7 @@ def build_status(
     up_to_date = _up_to_date_condition(observed, timetable, problem or run_problem)
     if up_to_date.status == "False":
         problem = Problem(reason=up_to_date.reason, message=up_to_date.message)
-    degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "No action is required.")
+    degraded = ConditionState("Degraded", "False", ScheduleReason.AS_EXPECTED, "")
     locks = _describe_locks(locked_backups(observed, timetable))
     warning = describe_shared_store(observed)
     summary = sentences(warning, up_to_date.message, describe_last_window(observed), locks)
@@ -103,9 +103,11 @@ def size_trend(good: tuple[BackupRecord, ...]) -> str | None:
     if len(recent) < 2:
         return None
     span = recent[-1].created_at - recent[0].created_at
+    growth = recent[-1].snapshot_bytes / recent[0].snapshot_bytes - 1
+    if span.days:
+        return f"{growth:+.1%} in {span.days}d"
     minutes = round(span.total_seconds() / 60)
-    age = f"{span.days}d" if span.days else f"{minutes // 60}h" if minutes >= 60 else f"{minutes}m"
-    return f"{recent[-1].snapshot_bytes / recent[0].snapshot_bytes - 1:+.1%} in {age}"
+    return f"{growth:+.1%} in {minutes // 60}h" if minutes >= 60 else f"{growth:+.1%} in {minutes}m"
 
 
 def _up_to_date_condition(observed: Observation, timetable: Timetable, cause: Problem | None) -> ConditionState:
@@ -173,7 +175,7 @@ def _describe_locks(locked: list[BackupRecord]) -> str:
         return ""
     stored = Quantity.from_bytes(sum(backup.stored_bytes for backup in locked))
     return (
-        f"Object Lock keeps {len(locked)} expired {'backup' if len(locked) == 1 else 'backups'} ({stored}B). "
+        f"Object Lock keeps {count_of(len(locked), 'expired backup')} ({stored}B). "
         f"The next lock ends at {min(times):%Y-%m-%d %H:%M} UTC."
     )
 

@@ -61,6 +61,14 @@ def test_restore_records_backup_then_snapshots_then_requests() -> None:
     assert (request.expires_at, request.cluster_id) == (NOW + timedelta(minutes=30), "c1")
 
 
+@pytest.mark.parametrize("is_suspended", [True, False])
+def test_restore_asks_for_a_backup_only_if_no_schedule_takes_one(is_suspended: bool) -> None:
+    schedules = {"s": ENCRYPTED_SCHEDULE.model_copy(update={"suspend": is_suspended})}
+    step = plan_restore(replace(restore_observation(cluster(), snapshot=GOOD_SNAPSHOT), schedules=schedules)).steps[-1]
+    assert step.event is not None
+    assert ("Take a backup afterward" in step.event.message) == is_suspended
+
+
 def test_finished_restore_acknowledges_an_edit_that_its_status_missed() -> None:
     status = {"phase": "Failed", "message": "The cause.", "observedGeneration": 0, "conditions": [CONDITION]}
     result = refresh_finished_status(restore_observation(cluster(state="Completed"), status=status))
@@ -217,7 +225,7 @@ def test_rollback_overtakes_only_a_restore_that_reported_its_switch(fields: Mani
         (
             restore_observation(cluster(state="Completed")),
             "Completed",
-            "Cluster progress. To undo this, create an EtcdRestore with from.beforeRestore: back.",
+            "Cluster progress. To roll back, create an EtcdRestore with from.beforeRestore: back.",
         ),
         (restore_observation(cluster(state="Completed"), for_migration=True), "Completed", "Cluster progress."),
         (restore_observation(cluster(state="Failed")), "Failed", "Cluster progress."),
@@ -317,7 +325,7 @@ def test_skipped_restore_is_neither_ready_nor_degraded(suffixes: list[str], clus
 def test_slow_staging_says_where_to_look(minutes: int, has_advice: bool) -> None:
     observed = restore_observation(cluster(state="Staging", request={}))
     result = build_status(replace(observed, at=NOW + timedelta(minutes=minutes)), None)
-    assert ("kubectl etcd status a" in (result.message or "")) == has_advice
+    assert ("delete pod a-N-restore" in (result.message or "")) == has_advice
 
 
 def test_unprocessed_request_names_the_problem_of_the_cluster() -> None:
