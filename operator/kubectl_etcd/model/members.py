@@ -8,7 +8,7 @@ from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import AlarmKind, MemberReport, hex_id
 from etcd_operator.core.helper.pod import with_probes
 from etcd_operator.core.helper.settings import apply_settings, helper_settings
-from etcd_operator.core.kube.names import CLIENT_PORT, SERVING_LABEL, Manifest, Names, etcdctl_labels
+from etcd_operator.core.kube.names import CLIENT_PORT, PURPOSE_LABEL, SERVING_LABEL, Manifest, Names, etcdctl_labels
 from etcd_operator.core.kube.pod_security import restricted_container
 from etcd_operator.core.kube.views import Pod
 from kubectl_etcd.errors import CommandError
@@ -166,7 +166,7 @@ def client_pod(cluster: EtcdCluster, member: Pod, name: str) -> Manifest:
         "kind": "Pod",
         "metadata": {
             "name": name,
-            "labels": etcdctl_labels(cluster.metadata.name),
+            "labels": {**etcdctl_labels(cluster.metadata.name), PURPOSE_LABEL: "etcdctl"},
             "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": member.name, "uid": member.uid}],
         },
         "spec": {

@@ -37,9 +37,7 @@ class Site:
         self._id = self._id or await self._read(self._namespace)
         if not self._id and not self._has_warned:
             self._has_warned = True
-            hint = (
-                f"Let the operator get ConfigMap {self._namespace}/{ROOT_CA_CONFIG_MAP}, to tell rebuilds from drills."
-            )
+            hint = f"Let the operator get ConfigMap {self._namespace}/{ROOT_CA_CONFIG_MAP}, to identify this cluster."
             log.warning("backup.site_unknown", hint=hint)
         return ".".join(filter(None, (self._id, await self._read(namespace))))
 

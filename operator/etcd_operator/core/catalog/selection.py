@@ -436,7 +436,7 @@ def _check_no_held_backups(latest: _Latest) -> Failed | None:
         "The latest backup may lack the data of earlier ones.",
         next(iter(held.values())),
         "Choose one.",
-        _describe_within_limit([*held, Candidate.of(latest.point)], latest.query),
+        _describe_within_limit([*largest_first(held), Candidate.of(latest.point)], latest.query),
         LATER_WRITES_ADVICE if latest.catalog.recording.spans else "",
     )
 
@@ -498,6 +498,11 @@ def _describe_missing_base(timelines: Sequence[Timeline]) -> str:
         f"Cannot restore the writes of timeline {timeline_ids}, which were recorded until {last_time}, because they "
         "have no usable base backup. If that cluster still has its volumes, take a backup of it."
     )
+
+
+def largest_first(held: Iterable[Candidate]) -> list[Candidate]:
+    """Sort held backups so that the most likely choice is first: the newest of those with the most keys."""
+    return sorted(held, key=lambda candidate: (candidate.keys, candidate.time), reverse=True)
 
 
 def _describe_within_limit(candidates: Sequence[Candidate], query: Query) -> str:

@@ -127,22 +127,26 @@ def test_interrupted_check_is_repeated(world: World, fault: str) -> None:
     assert condition(world, "Ready")["reason"] == "ImageUnavailable"
 
 
-def test_node_without_room_for_the_check_does_not_block_the_rollout(world: World) -> None:
+def test_check_is_repeated_on_a_node_without_room(world: World) -> None:
     change(world, version="3.6.17")
     run_until(world, lambda: bool(check_pods(world)))
     (pod,) = check_pods(world)
     assert pod["spec"]["nodeName"] == world.store.all("Pod")[0]["spec"]["nodeName"]
     pod["status"] = {"phase": "Failed", "reason": "OutOfpods"}
     world.store.touch(pod)
-    run(world, 8)
-    assert "a-0" in world.deleted_pods
+    run(world, 3)
+    assert_member_was_not_stopped(world)
+    assert ALLOW_UNCHECKED_REPLACEMENT in condition(world, "Ready")["message"]
     assert_upgrade_finishes(world)
 
 
-def test_quota_without_room_for_the_check_does_not_block_the_rollout(world: World) -> None:
+def test_rejected_check_keeps_the_member_running_until_it_is_skipped(world: World) -> None:
     world.operator.kube.denied["apply Pod"] = Forbidden(status=403, reason="Forbidden", message="exceeded quota")
     change(world, version="3.6.17")
-    assert "apply Pod" in run(world, 3)
+    assert "apply Pod" in run(world, 20)
+    assert_member_was_not_stopped(world)
+    assert "exceeded quota" in condition(world, "Ready")["message"]
+    world.edit("EtcdCluster", "a", {"metadata": {"annotations": {ALLOW_UNCHECKED_REPLACEMENT: "true"}}})
     assert_upgrade_finishes(world)
 
 

@@ -17,6 +17,7 @@ from etcd_operator.core.catalog.selection import (
     LATER_WRITES_ADVICE,
     Query,
     describe_candidates,
+    largest_first,
     schedule_restore_command,
 )
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
@@ -124,7 +125,7 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     return sentences(
         f"Retention is paused, and a restore of the latest data is refused, because {cause}",
         "If data was lost, restore it.",
-        describe_candidates(map(candidate_of, pause.stored), query, omitted=omitted),
+        describe_candidates(largest_first(map(candidate_of, pause.stored)), query, omitted=omitted),
         LATER_WRITES_ADVICE if observed.has_segments else "",
         acceptance,
     )

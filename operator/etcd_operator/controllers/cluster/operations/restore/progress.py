@@ -47,7 +47,7 @@ from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.kube.names import KEEP_CURRENT_DATA
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.problem import sentences
+from etcd_operator.core.problem import count_of, sentences
 
 #: How long members may take to stop or start during a cutover before the status reports a problem.
 CUTOVER_GRACE_PERIOD = timedelta(seconds=60)
@@ -288,7 +288,7 @@ def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> Resto
                 if migration_fences(state)
                 else None
             )
-            keys = "" if restored.keys is None else f" ({restored.keys} keys)"
+            keys = "" if restored.keys is None else f" ({count_of(restored.keys, 'key')})"
             message = sentences(f"All members have the restored data{keys}.", fence, _describe_second_outage(state))
             result = _build_progress(state, restored.id, "Completed", message)
         case "Failed":

@@ -1,7 +1,6 @@
 """Pulls and runs a new etcd image before the only member stops for it. With more members, the first one is the test.
 
-The check is a pod on the member's node, so it also shortens the outage. If the API server or the node has no room for
-that pod, the rollout continues without it.
+The check is a pod on the member's node, so it also shortens the outage.
 """
 
 from dataclasses import replace
@@ -20,7 +19,7 @@ from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import diagnose_image
 from etcd_operator.core.etcd.config import etcd_command
 from etcd_operator.core.helper.pod import Purpose, helper_pod, task_of
-from etcd_operator.core.helper.protocol import Succeeded
+from etcd_operator.core.helper.protocol import Failed, Succeeded
 from etcd_operator.core.helper.settings import volume_resources
 from etcd_operator.core.helper.status import describe_start_problem, has_failed, helper_status, is_retry_due
 from etcd_operator.core.kube.compare import digest
@@ -30,11 +29,12 @@ from etcd_operator.core.problem import Problem, sentences
 
 #: The exit codes for a flag of the version guard that etcd rejects, and for an image without the program.
 _WRONG_IMAGE_EXIT_CODES = (2, 128)
+SKIP_ADVICE = f"To skip the check, set the annotation {ALLOW_UNCHECKED_REPLACEMENT} to true."
 
 
 def check_new_image(state: ClusterState) -> Plan | None:
     """Run the pod that checks the new image. It stays as the proof until the member has the new spec."""
-    wanted, pod = _wanted_pod(state), pending_image_check(state)
+    wanted, pod = _wanted_pod(state), _awaited_pod(state)
     name = wanted["metadata"]["name"] if wanted else None
     pods = state.observed.objects.other_pods
     steps: list[Step] = [
@@ -81,20 +81,24 @@ def build_image_check_pod(applied: AppliedCluster, node: str) -> Manifest:
         applied.spec.version,
         metadata={**metadata, "name": f"{applied.names.name}-image-check-{suffix}"},
         spec={**volume_pod_spec(applied, "", node), "volumes": []},
-        # The member's own limits might exceed a quota, which would skip the check.
+        # The member's own limits might exceed a quota.
         containers=[{**container, "volumeMounts": [], "resources": volume_resources(SMALL_LIMITS)}],
     )
     return with_volume_settings(applied, pod)
 
 
-def pending_image_check(state: ClusterState) -> Pod | None:
-    """Return the pod for which the only member must wait, or `None`. `check_new_image` precedes the restart."""
+def awaited_image_check(state: ClusterState) -> str | None:
+    """Return the name of the pod for which the only member must wait, even if it could not be created."""
     wanted = _wanted_pod(state)
-    pod = state.observed.objects.other_pods.get(wanted["metadata"]["name"]) if wanted else None
-    if pod is None or isinstance(helper_status(pod), Succeeded):
+    if wanted is None:
         return None
-    is_node_full = pod.status.get("reason", "").startswith("OutOf")  # Such as OutOfcpu and OutOfpods.
-    return None if is_node_full else pod
+    name: str = wanted["metadata"]["name"]
+    pod = state.observed.objects.other_pods.get(name)
+    return None if pod and isinstance(helper_status(pod), Succeeded) else name
+
+
+def _awaited_pod(state: ClusterState) -> Pod | None:
+    return state.observed.objects.other_pods.get(awaited_image_check(state) or "")
 
 
 def _has_wrong_image(pod: Pod) -> bool:
@@ -108,7 +112,7 @@ def _was_interrupted(pod: Pod) -> bool:
 
 def image_check_problem(state: ClusterState) -> Problem | None:
     """Return why the check does not pass, or `None` if there is none or it is running."""
-    pod, observed = pending_image_check(state), state.observed
+    pod, observed = _awaited_pod(state), state.observed
     if pod is None:
         return None
     effect = "The member is not restarted."
@@ -118,8 +122,9 @@ def image_check_problem(state: ClusterState) -> Problem | None:
     if _has_wrong_image(pod):
         cause = f"The image of pod {pod.name} does not contain etcd {task_of(pod, Purpose.IMAGE_CHECK)}."
         return Problem(reason=Reason.VERSION_MISMATCH, message=sentences(cause, effect, advice))
-    if cause := describe_start_problem(pod, observed.warning_events, observed.at):
-        skip = f"To skip the check, set the annotation {ALLOW_UNCHECKED_REPLACEMENT} to true."
-        message = sentences(f"Pod {pod.name} has not checked the new image.", cause, effect, skip)
+    status = helper_status(pod)
+    failure = status.message if isinstance(status, Failed) else ""
+    if cause := failure or describe_start_problem(pod, observed.warning_events, observed.at):
+        message = sentences(f"Pod {pod.name} has not checked the new image.", cause, effect, SKIP_ADVICE)
         return Problem(reason=Reason.POD_START_FAILED, message=message)
     return None

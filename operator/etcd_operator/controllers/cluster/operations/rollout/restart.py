@@ -18,7 +18,7 @@ from etcd_operator.controllers.cluster.operations.membership.changes import (
 )
 from etcd_operator.controllers.cluster.operations.membership.data_loss import deleted_claim
 from etcd_operator.controllers.cluster.operations.membership.leadership import move_leader
-from etcd_operator.controllers.cluster.operations.rollout.image_check import pending_image_check
+from etcd_operator.controllers.cluster.operations.rollout.image_check import SKIP_ADVICE, awaited_image_check
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.applied.cluster import is_outdated
 from etcd_operator.controllers.cluster.state.applied.downgrade import (
@@ -173,8 +173,8 @@ def _needs_new_spec_for_pod(state: ClusterState, member: MemberState) -> bool:
 
 def _target_blocker(state: ClusterState, member: MemberState) -> Blocker | None:
     """Return why the member may not start with the new spec's etcd version yet, or `None` if it may."""
-    if pod := pending_image_check(state):
-        return Blocker(None, f"Pod {pod.name} must first pull and run the new image.")
+    if pod := awaited_image_check(state):
+        return Blocker(None, f"Pod {pod} must first pull and run the new image. {SKIP_ADVICE}")
     return _downgrade_blocker(state, member)
 
 
