@@ -731,12 +731,12 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               phase:
-                description: 'Summary of the state. Pending: waiting for a check or a dependency. RollingOut: not
+                description: 'Summary of the state. Pending: waiting for a check or a dependency. Updating: not
                   all instances are updated and ready. Bound: all instances use the EtcdCluster. Manual: status.arguments
                   is ready for you to apply. Degraded: a problem needs attention.'
                 enum:
                 - Pending
-                - RollingOut
+                - Updating
                 - Bound
                 - Manual
                 - Degraded
@@ -1846,7 +1846,7 @@ spec:
                 default:
                   enabled: false
                   interval: 10s
-                description: Continuous backup, which allows point-in-time recovery (PITR) within status.restoreWindows.
+                description: Continuous backup, which allows point-in-time recovery (PITR) within status.recoveryWindows.
                 properties:
                   enabled:
                     default: false
@@ -2709,7 +2709,7 @@ spec:
                 - Suspended
                 - Invalid
                 type: string
-              restoreWindows:
+              recoveryWindows:
                 description: The recovery windows of continuous backup, oldest first. Only the latest 32 are listed.
                 items:
                   description: 'A recovery window: a period in which point-in-time recovery can reach any time.'

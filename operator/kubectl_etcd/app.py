@@ -88,7 +88,7 @@ def _data_options(
 ) -> DataOptions:
     """Check the flags that select data."""
     from etcd_operator.core.continuous.windows import Target
-    from kubectl_etcd.model.restore_windows import parse_target
+    from kubectl_etcd.model.recovery_windows import parse_target
 
     if schedule and store:
         raise BadParameter("Specify either --schedule or --store.")
@@ -225,7 +225,7 @@ def backup(
     schedule: Annotated[
         str | None, Option(metavar="NAME", help="Use the store and encryption keys of this EtcdBackupSchedule.")
     ] = None,
-    claim: Annotated[str | None, Option(help="Store the backup on this PVC.")] = None,
+    claim: Annotated[str | None, Option("--pvc", help="Store the backup on this PVC.")] = None,
     store: StoreFile = None,
     verify: Annotated[Literal["None", "Checksum", "Restore"], Option(help="How to verify the backup.")] = "Checksum",
     recipient: Annotated[
@@ -242,12 +242,12 @@ def backup(
     """Take a backup now.
 
     By default, the backup uses the store and the encryption recipients of the cluster's schedule or, without a
-    schedule, of its latest backup. With --claim or --store, the backup is encrypted only if you pass --recipient.
+    schedule, of its latest backup. With --pvc or --store, the backup is encrypted only if you pass --recipient.
     """
     from kubectl_etcd.commands.backups import create_backup
 
     if sum(map(bool, (schedule, claim, store))) > 1:
-        raise BadParameter("Specify only one of --schedule, --claim and --store.")
+        raise BadParameter("Specify only one of --schedule, --pvc and --store.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output)
     create_backup(
         ctx.obj,

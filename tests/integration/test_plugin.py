@@ -43,8 +43,8 @@ def test_errors_are_one_line(plugin: Plugin, tmp_path: Path) -> None:
     [
         ("status --context nowhere", "nowhere"),
         ("backups b", "b was not found"),
-        ("backup a", "Pass --claim or --store"),
-        ("backup a --claim x --name UPPER", "is invalid"),
+        ("backup a", "Pass --pvc or --store"),
+        ("backup a --pvc x --name UPPER", "is invalid"),
         ("recover-quorum a --yes", "no loss of quorum"),
         ("ctl a -- get x", "no running voter"),
         ("snapshot a /missing/a.db", "Cannot write /missing/a.db"),
@@ -97,7 +97,7 @@ def test_report_includes_bindings_in_other_namespaces(plugin: Plugin, kubectl: K
 
 @pytest.mark.slow
 def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--recipient", RECIPIENT, "--no-wait")
+    plugin.run("backup", "a", "--pvc", "backups", "--name", "b", "--recipient", RECIPIENT, "--no-wait")
     set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
     assert RECIPIENT in plugin.run("backup", "a", "--dry-run")
     assert re.search(r"ENCRYPTED.*\n.* yes ", plugin.run("backups", "a"))
@@ -107,7 +107,7 @@ def test_backup_inherits_encryption_and_restore_requires_a_key(plugin: Plugin, k
 
 @pytest.mark.slow
 def test_nothing_changes_in_a_dry_run_or_without_confirmation(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--claim", "backups", "--name", "b", "--no-wait")
+    plugin.run("backup", "a", "--pvc", "backups", "--name", "b", "--no-wait")
     set_status(kubectl, "etcdbackup/b", {"phase": "Completed"})
     set_status(kubectl, "etcdcluster/a", lost_quorum_status())
     before = stored(kubectl)
@@ -209,7 +209,7 @@ def test_hibernated_cluster_accepts_no_requests_until_it_is_resumed(plugin: Plug
     plugin.run("hibernate", "a", "--allow-disruption", "--yes", "--no-wait")
     assert hibernation() == {"enabled": True, "allowDisruption": True}
     set_status(kubectl, "etcdcluster/a", {"phase": "Hibernated", "conditions": [condition("Available", "Hibernated")]})
-    for line in ("restart a", "backup a --claim x", "ctl a -- get x"):
+    for line in ("restart a", "backup a --pvc x", "ctl a -- get x"):
         assert_one_line_error(plugin.try_run(*line.split()), "a is hibernated")
     plugin.run("resume", "a", "--no-wait")
     assert hibernation() == {"enabled": False, "allowDisruption": False}

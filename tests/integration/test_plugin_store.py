@@ -101,7 +101,7 @@ def test_user_who_may_not_create_pods_restores_without_a_preview(plugin: Plugin,
 @pytest.fixture
 def later_backup(plugin: Plugin, kubectl: Kubectl, recording: None) -> None:
     """EtcdBackup `later` is in another store than schedule `s`, and has later data."""
-    plugin.run("backup", "a", "--claim=elsewhere", "--name=later", "--no-wait")
+    plugin.run("backup", "a", "--pvc=elsewhere", "--name=later", "--no-wait")
     status = {"phase": "Completed", "clusterID": "e1", "revision": 2000, "keys": 100}
     set_status(kubectl, "etcdbackup/later", status | {"startedAt": timestamp(datetime.now(UTC) + timedelta(minutes=1))})
 

@@ -27,7 +27,7 @@ PREVIEW = {
 
 @pytest.fixture(autouse=True)
 def backup(plugin: Plugin, kubectl: Kubectl) -> None:
-    plugin.run("backup", "a", "--claim=backups", "--name=old", "--no-wait")
+    plugin.run("backup", "a", "--pvc=backups", "--name=old", "--no-wait")
     set_status(kubectl, "etcdbackup/old", {"phase": "Completed"})
 
 

@@ -217,7 +217,7 @@ def _measure_resumption(cluster: kube.Cluster, endpoint: Endpoint, missed_revisi
 
 
 def _has_open_window(schedule: kube.Manifest) -> bool:
-    return any("end" not in window for window in schedule["status"].get("restoreWindows", ()))
+    return any("end" not in window for window in schedule["status"].get("recoveryWindows", ()))
 
 
 def _wait_for_no_recorder(cluster: kube.Cluster) -> None:

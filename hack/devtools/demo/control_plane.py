@@ -77,7 +77,7 @@ def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
         kubectl("create", "namespace", "shop")
         kubectl("create", "configmap", "prices", "-n", "shop", "--from-literal=book=42 EUR")
     demo.cluster.apply(CLAIM, namespace=NAMESPACE)
-    demo.plugin("backup", demo.etcd, f"--name={backup}", "--claim=backups")
+    demo.plugin("backup", demo.etcd, f"--name={backup}", "--pvc=backups")
     demo.screen.heading("8. Delete the namespace, and bring it back while the API server keeps running")
     kubectl("delete", "namespace", "shop")
     kubectl("get", "namespace", "shop", must_fail=True)

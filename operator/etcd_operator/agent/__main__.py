@@ -41,7 +41,7 @@ def _build_parser() -> argparse.ArgumentParser:
     add("relay", "restore.relay:main", "Serve a backup from a volume to the pods that restore it.")
 
     add("select", "catalog.selection:main", "Select the backup and the revision that a source means.")
-    listing = add("list", "catalog.listing:main", "Print the backups and the restore windows in a store.")
+    listing = add("list", "catalog.listing:main", "Print the backups and the recovery windows in a store.")
     listing.add_argument("--verify", action="store_true", help="Download each file, and verify its checksums.")
     expire = add("expire", "catalog.expiry:expire_main", "Delete the expired backups that have no EtcdBackup.")
     expire.add_argument("task", help="The schedule and its retention, in JSON.")

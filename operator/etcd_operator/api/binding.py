@@ -268,7 +268,7 @@ class ApiServerBindingSpec(ApiModel):
     """
 
 
-BindingPhase = Literal["Pending", "RollingOut", "Bound", "Manual", "Degraded"]
+BindingPhase = Literal["Pending", "Updating", "Bound", "Manual", "Degraded"]
 
 
 class InstanceStatus(ApiModel):
@@ -361,7 +361,7 @@ class ApiServerBindingStatus(ResourceStatus):
     target: ShortText | None = None
     """Short name of the API server, such as deployment/kube-apiserver."""
     phase: BindingPhase | None = None
-    """Summary of the state. Pending: waiting for a check or a dependency. RollingOut: not all instances are updated and
+    """Summary of the state. Pending: waiting for a check or a dependency. Updating: not all instances are updated and
     ready. Bound: all instances use the EtcdCluster. Manual: status.arguments is ready for you to apply. Degraded: a
     problem needs attention.
     """

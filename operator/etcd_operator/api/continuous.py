@@ -19,7 +19,7 @@ class Continuous(ApiModel):
     """How often new revisions are stored. It determines the recovery point objective (RPO)."""
 
 
-class RestoreWindow(ApiModel):
+class RecoveryWindow(ApiModel):
     """A recovery window: a period in which point-in-time recovery can reach any time."""
 
     cluster_id: Annotated[ShortText, Field(alias="clusterID")]

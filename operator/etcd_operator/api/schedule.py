@@ -18,7 +18,7 @@ from etcd_operator.api.base import (
 )
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.cel import immutable, min_duration
-from etcd_operator.api.continuous import Continuous, ReplayTest, RestoreWindow
+from etcd_operator.api.continuous import Continuous, RecoveryWindow, ReplayTest
 from etcd_operator.api.cron import CronExpression, TimeZone
 from etcd_operator.api.encryption import TEST_RESTORE_RULES, Encryption
 from etcd_operator.api.limits import LongText, ShortText, Truncated
@@ -32,7 +32,7 @@ SCHEDULE_LABEL = "externaletcd.io/schedule"
 #: The name is used as a label value and, with a timestamp appended, as the name of EtcdBackups and their Jobs.
 MAX_SCHEDULE_NAME_LENGTH = 42
 
-MAX_RESTORE_WINDOWS = 32
+MAX_RECOVERY_WINDOWS = 32
 
 _ScheduleDuration = Annotated[Duration, min_duration("1m", "90m or 336h")]
 
@@ -76,7 +76,7 @@ class EtcdBackupScheduleSpec(ApiModel):
     store: Store
     """Storage for the backups. A new or changed store is tested at once."""
     continuous: Continuous = Field(default_factory=Continuous)
-    """Continuous backup, which allows point-in-time recovery (PITR) within status.restoreWindows."""
+    """Continuous backup, which allows point-in-time recovery (PITR) within status.recoveryWindows."""
     encryption: Encryption | None = None
     """Encrypts new backups. Existing backups keep their recipients. If omitted, backups are not encrypted."""
     verify: Literal["Checksum", "Restore"] = "Checksum"
@@ -162,8 +162,8 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     """Backups whose data the cluster may lack, because most keys were deleted, or because they belong to another
     timeline in the store. They need not have an EtcdBackup. While this is set, no backup expires.
     """
-    restore_windows: (
-        Annotated[tuple[RestoreWindow, ...], Truncated(MAX_RESTORE_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
+    recovery_windows: (
+        Annotated[tuple[RecoveryWindow, ...], Truncated(MAX_RECOVERY_WINDOWS), Field(json_schema_extra=ATOMIC)] | None
     ) = None
     """The recovery windows of continuous backup, oldest first. Only the latest 32 are listed."""
     last_replay_test: ReplayTest | None = None

@@ -96,7 +96,7 @@ RECORDER_LAG = Gauge(
 )
 LAST_GAP = Gauge(
     "recorder_last_gap_timestamp_seconds",
-    "Unix time of the end of the latest period between two restore windows with the same etcd cluster ID. A "
+    "Unix time of the end of the latest period between two recovery windows with the same etcd cluster ID. A "
     "hibernation does not count.",
     BACKUP_TOO_OLD.labels,
 )
@@ -242,7 +242,7 @@ def _schedule_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sam
         is_too_old = up_to_date["status"] == "False" or is_stopped
         yield Sample(BACKUP_TOO_OLD, labels, is_too_old)
         yield Sample(RETENTION_PAUSED, labels, bool(status.get("heldBackups")))
-    for earlier, later in reversed(list(pairwise(status.get("restoreWindows", ())))):
+    for earlier, later in reversed(list(pairwise(status.get("recoveryWindows", ())))):
         if earlier["clusterID"] == later["clusterID"] and "end" in earlier and not later.get("afterHibernation"):
             yield Sample(LAST_GAP, labels, _unix_time(later["start"]))
             yield Sample(LAST_GAP_DURATION, labels, _unix_time(later["start"]) - _unix_time(earlier["end"]))

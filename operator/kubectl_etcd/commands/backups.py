@@ -20,7 +20,7 @@ from kubectl_etcd.model import consequences, progress
 from kubectl_etcd.model.arguments import ChangeOptions, Output
 from kubectl_etcd.model.backups import backup_table, choose_encryption, default_template, generated_name, taken_at
 from kubectl_etcd.model.members import is_hibernated
-from kubectl_etcd.model.restore_windows import Windows, windows_view
+from kubectl_etcd.model.recovery_windows import Windows, windows_view
 
 _STORE_HINT = "A store can have backups without an EtcdBackup. To list them, pass --store."
 
@@ -47,7 +47,7 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
         terminal.note("No EtcdBackups were found." if schedules else f"No EtcdBackups were found. {_STORE_HINT}")
     if output:
         return
-    print_windows({item.metadata.name: windows for item in schedules if (windows := item.status.restore_windows)})
+    print_windows({item.metadata.name: windows for item in schedules if (windows := item.status.recovery_windows)})
     if schedules:
         terminal.note("\nA store can also have backups without an EtcdBackup. To list all its backups, run:")
     for schedule in schedules:

@@ -33,7 +33,7 @@ from kubectl_etcd.commands.temporary import run_agent
 from kubectl_etcd.errors import CommandError, break_after_commands
 from kubectl_etcd.files import read_store
 from kubectl_etcd.model.arguments import Output
-from kubectl_etcd.model.restore_windows import windows_of
+from kubectl_etcd.model.recovery_windows import windows_of
 from kubectl_etcd.model.sources import Inventory, Place, restore_command
 from kubectl_etcd.model.stored_backups import (
     check_deletion,
@@ -138,7 +138,7 @@ def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: boo
     if output:
         items = [json.loads(backup.to_json()) for backup in catalog.backups]
         periods = {schedule: list(map(as_json, own_windows)) for schedule, own_windows in windows.items()}
-        print(terminal.serialize({"items": items, "restoreWindows": periods}, output))
+        print(terminal.serialize({"items": items, "recoveryWindows": periods}, output))
     elif catalog.backups:
         review = review_catalog(catalog, query, now)
         print(terminal.render(stored_backup_table(catalog.backups, review, now, is_verified=is_verified)))

@@ -52,7 +52,7 @@ def default_template(
     if source is None:
         raise CommandError(
             "The cluster has no schedule or completed backup that shows where to store the backup. "
-            "Pass --claim or --store to kubectl etcd backup, or use kubectl etcd snapshot to download a local copy."
+            "Pass --pvc or --store to kubectl etcd backup, or use kubectl etcd snapshot to download a local copy."
         )
     return source
 

@@ -262,7 +262,7 @@ def _ends(
         name, url = backup.metadata.name, store_url(backup.spec.store)
         yield _end_of(backup), f"EtcdBackup {name} in {url} is from {timestamp(taken_at(backup))}", f"--from {name}"
     for schedule in schedules:
-        for window in (schedule.status.restore_windows or ())[-1:]:
+        for window in (schedule.status.recovery_windows or ())[-1:]:
             name, end = schedule.metadata.name, _End(time=window.end or now, cluster_id=window.cluster_id)
             if not _is_undone(end, known):
                 yield (

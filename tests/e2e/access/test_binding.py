@@ -140,7 +140,7 @@ def rotate(hosted: HostedApiServer) -> None:
     etcd.cluster.wait_for_one(
         lambda _: etcd.secret("client")["ca.crt"] != old_ca, "secrets", etcd.namespace, "a-client", timeout=30
     )
-    binding_of(hosted).wait_reason("RollingOut")
+    binding_of(hosted).wait_reason("Updating")
     binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
     etcd.wait_reconciled(timeout=ROLLOUT_TIMEOUT_SECONDS)
 

@@ -62,7 +62,7 @@ def test_rotation_that_a_guest_stalls_is_reported_and_can_be_forced(etcd: Etcd, 
     add_api_server_that_never_starts(etcd.cluster, tenant)
     binding = Binding(cluster=etcd.cluster, namespace=tenant)
     binding.apply(clusterRef={"name": "a", "namespace": etcd.namespace})
-    binding.wait_reason("RollingOut")
+    binding.wait_reason("Updating")
     old_ca = etcd.secret("client")["ca.crt"]
 
     etcd.patch({"metadata": {"annotations": {ROTATE_CLIENT: "1"}}})

@@ -186,7 +186,7 @@ def test_cluster_on_restored_pvcs_records_a_new_timeline(etcd: Etcd, s3: S3Serve
     etcd.wait_event("TimelineStarted", "new PVCs")
 
     def records_another_timeline(observed: Manifest) -> bool:
-        *_, window = observed["status"].get("restoreWindows") or [{"end": ""}]
+        *_, window = observed["status"].get("recoveryWindows") or [{"end": ""}]
         return "end" not in window and window["clusterID"] != cluster_id and "heldBackups" in observed["status"]
 
     status = cluster.wait_for_one(records_another_timeline, *target, what="a new timeline", timeout=120)["status"]

@@ -93,7 +93,7 @@ def test_backup_and_restore_without_client_tls(etcd: Etcd, plugin: Plugin, tmp_p
     etcd.create(members=1, tls={"client": {"mode": "Disabled"}})
     plugin.run("ctl", "a", "--", "put", "key", "before")
     check_snapshot(plugin, tmp_path / "a.db", b"before")
-    backup = json.loads(plugin.run("backup", "a", "--claim", "backups", "-o", "json"))
+    backup = json.loads(plugin.run("backup", "a", "--pvc", "backups", "-o", "json"))
     assert backup["status"]["phase"] == "Completed"
     assert backup["metadata"]["name"] in plugin.run("backups", "a")
     plugin.run("ctl", "a", "--separate-pod", "--", "put", "key", "after")

@@ -252,7 +252,7 @@ def test_manifests_from_kubeadm_keep_the_external_etcd(migration: Migration, etc
         assert etcd_servers(node) == external_servers(etcd)
         assert not (node.kubernetes / "manifests" / "etcd.yaml").exists()
         # The API server restarts twice: for kubeadm's manifest, and when the binding adds its annotations again.
-        binding.wait_reason("RollingOut", timeout=RECOVERY_TIMEOUT_SECONDS)
+        binding.wait_reason("Updating", timeout=RECOVERY_TIMEOUT_SECONDS)
         binding.wait_reason("Bound", timeout=2 * RECOVERY_TIMEOUT_SECONDS)
         guest.wait_for_static_pods("kube-apiserver", replacing=[old_api_server])
     load.check()

@@ -40,7 +40,7 @@ from etcd_operator.core.kube.timestamps import timestamp
 from integration.continuous import SCHEDULE, Lab, continuous_lab
 from integration.etcd_processes import NEWEST_ETCD_VERSION, VERSIONS
 from integration.support import until
-from kubectl_etcd.model.restore_windows import windows_of
+from kubectl_etcd.model.recovery_windows import windows_of
 from support.encryption import IDENTITY, RECIPIENT
 
 pytestmark = pytest.mark.slow
@@ -88,7 +88,7 @@ async def test_replay_equals_the_next_base_across_a_compaction(lab: Lab) -> None
     await lab.store.put(f"{second.name}.json", replace(second, hash=replace(second.hash, value=1)).to_json().encode())
     with pytest.raises(AgentError, match="keys hash to"):
         await lab.test_segments(first, second)
-    await refusal(lab, Target(revision=first.revision + 1), ErrorCode.TARGET_NOT_RESTORABLE)
+    await refusal(lab, Target(revision=first.revision + 1), ErrorCode.POINT_NOT_RESTORABLE)
     assert await lab.restore_to(Target(revision=second.revision)) == await lab.contents(second.revision)
 
 
@@ -106,7 +106,7 @@ async def test_time_selects_the_last_revision_before_it(lab: Lab) -> None:
     assert await lab.restore_to(Target(time=time)) == await lab.contents(before)
     for outside in (time - timedelta(hours=1), time + timedelta(hours=1)):
         assert "The nearest restorable point is 20" in await refusal(
-            lab, Target(time=outside), ErrorCode.TARGET_NOT_RESTORABLE
+            lab, Target(time=outside), ErrorCode.POINT_NOT_RESTORABLE
         )
 
 
@@ -159,7 +159,7 @@ async def test_time_while_no_recorder_ran_is_restorable_only_in_a_short_interrup
     async with lab.recording(clock=lambda: time.time() + seconds):
         await asyncio.sleep(2.1)
     if seconds:
-        assert "nearest restorable points are" in await refusal(lab, target, ErrorCode.TARGET_NOT_RESTORABLE)
+        assert "nearest restorable points are" in await refusal(lab, target, ErrorCode.POINT_NOT_RESTORABLE)
     else:
         assert await lab.restore_to(target) == await lab.contents(before)
         assert (await lab.select(target))["time"] < timestamp(target.time)
@@ -176,7 +176,7 @@ async def test_compaction_leaves_a_gap_until_the_next_base(lab: Lab) -> None:
     async with lab.recording():
         await lab.put(b"after")
         await lab.wait_until_stored()
-        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RESTORABLE)
+        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.POINT_NOT_RESTORABLE)
         await lab.back_up()
         last = await lab.put(b"last")
         await lab.wait_until_stored()
@@ -190,9 +190,9 @@ async def test_unusable_segment_is_never_skipped(lab: Lab, fault: str) -> None:
         revisions = [(await lab.put(b"key"), await lab.wait_until_stored())[0] for _ in range(3)]
     path = next(lab.segment_folder.glob(f"*.{revisions[1]:019d}-{revisions[1]:019d}.*"))
     path.unlink() if fault == "deleted" else path.write_bytes(path.read_bytes()[:-1])
-    code = ErrorCode.TARGET_NOT_RESTORABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
+    code = ErrorCode.POINT_NOT_RESTORABLE if fault == "deleted" else ErrorCode.SEGMENT_DAMAGED
     # The first replay marks a damaged segment, so that it becomes a known gap.
-    for target, error in ((Target(), code), (Target(revision=revisions[2]), ErrorCode.TARGET_NOT_RESTORABLE)):
+    for target, error in ((Target(), code), (Target(revision=revisions[2]), ErrorCode.POINT_NOT_RESTORABLE)):
         assert re.search(rf"nearest restorable point.*revision {revisions[0]}\.", await refusal(lab, target, error))
     assert await lab.restore_to(Target(revision=revisions[0])) == await lab.contents(revisions[0])
 
@@ -375,7 +375,7 @@ async def test_base_with_writes_after_the_target_is_refused(lab: Lab) -> None:
         await asyncio.sleep(2.1)
     skewed = replace(base, completed_at=timestamp(time - timedelta(minutes=1)))
     await lab.store.put(f"{base.name}.json", skewed.to_json().encode())
-    assert "clocks" in await refusal(lab, Target(time=time), ErrorCode.TARGET_NOT_RESTORABLE)
+    assert "clocks" in await refusal(lab, Target(time=time), ErrorCode.POINT_NOT_RESTORABLE)
 
 
 async def test_compaction_at_the_first_revision_passes_the_test(lab: Lab) -> None:
@@ -530,7 +530,7 @@ async def test_revision_that_changes_a_key_twice_is_a_gap(lab: Lab) -> None:
         before = await lab.wait_until_stored(await lab.put(b"before"))
         await lab.transact(nested(put), nested(delete))
         await lab.wait_until_stored()
-        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.TARGET_NOT_RESTORABLE)
+        assert f"from.revision {before}." in await refusal(lab, Target(), ErrorCode.POINT_NOT_RESTORABLE)
         await asyncio.sleep(1.1)
         await lab.back_up()
         last = await lab.wait_until_stored(await lab.put(b"after"))

@@ -185,7 +185,7 @@ def test_binding(world: Simulation, health: Health) -> None:
     for tenant in ("red", "blue"):
         world.user.sync_api_server(tenant)
         world.user.bind(tenant, "a")
-    world.run_until(lambda: world.phase(BINDING, "red") == "RollingOut")
+    world.run_until(lambda: world.phase(BINDING, "red") == "Updating")
     assert health(BINDING, "red") == PROGRESSING
     world.run_until(lambda: world.is_ready(BINDING, "red"))
     assert health(BINDING, "red") == HEALTHY

@@ -87,7 +87,7 @@ LEADERLESS = member("up", ALWAYS) | member("etcd_server_has_leader", AT_FIRST)
 UNREACHABLE = member("up", AT_FIRST) | member("etcd_server_has_leader", "1x4 stale")
 PODS_DELETED = UNREACHABLE | member("up", "1x4 stale")
 PROXY = {f'up{{{CLUSTER}, job="eeo-proxy"}}': ALWAYS}
-UNBOUND = gauge(gauges.BINDING_CONDITION, "tenant", "api", "Ready", "False", "RollingOut")
+UNBOUND = gauge(gauges.BINDING_CONDITION, "tenant", "api", "Ready", "False", "Updating")
 LOST_WITHOUT_OPERATOR = ["EtcdQuorumLost", "EtcdOperatorNoLeader"]
 
 CASES: dict[str, tuple[Series, list[str]]] = {

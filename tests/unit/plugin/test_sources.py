@@ -36,10 +36,10 @@ KNOWN = KnownCluster(key="team/a", timeline_id="e1")
 def schedule(
     name: str = "s", *, claim: str = "", records: bool = False, until: str = "", **spec: Any
 ) -> EtcdBackupSchedule:
-    """Build a schedule whose claim has its name. `until` is the end of its restore window."""
+    """Build a schedule whose claim has its name. `until` is the end of its recovery window."""
     spec |= {"clusterRef": {"name": "a"}, "schedule": "@daily", "continuous": {"enabled": records}}
     spec["store"] = {"volume": {"claimName": claim or name}}
-    status = {"restoreWindows": [{"clusterID": "e1", "start": days(-9), "end": until}]} if until else {}
+    status = {"recoveryWindows": [{"clusterID": "e1", "start": days(-9), "end": until}]} if until else {}
     return EtcdBackupSchedule.model_validate({"metadata": {"name": name}, "spec": spec, "status": status})
 
 

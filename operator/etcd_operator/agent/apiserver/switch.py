@@ -280,7 +280,7 @@ class Switch:
                 f"{failure} The previous manifest was restored, but the API server is still not ready."
                 f" {rollback_problem.message} Check the kube-apiserver logs on the node."
             )
-            return Result(result="RolledBack", reason=Reason.ROLLBACK_FAILED, message=message)
+            return Result(result="RolledBack", reason=Reason.REVERT_FAILED, message=message)
         message = f"{failure} The previous manifest was restored, and the API server is ready again."
         return Result(result="RolledBack", reason=Reason.API_SERVER_NOT_READY, message=message)
 

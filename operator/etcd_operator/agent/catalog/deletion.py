@@ -42,7 +42,7 @@ async def find_deletion(store: SegmentStore, bases: Sequence[BackupManifest], se
                     break
         return search.result()
     except RefusedError as error:
-        raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, str(error), retryable=False) from None
+        raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, str(error), retryable=False) from None
 
 
 def _search_segment(search: DeletionSearch, stored: StoredSegment, content: bytes | Unusable) -> None:

@@ -31,7 +31,7 @@ async def select_point(query: Query, store: BackupStore) -> dict[str, Any]:
         message = (
             "Cannot search for the deletion until the restored cluster has a backup. Choose a backup or a revision."
         )
-        raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)
+        raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False)
     identities_for(point.base, os.environ)
     if point.needs_replay:
         revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)

@@ -72,7 +72,7 @@ async def merge_segments(
     except InvalidSnapshotError as error:
         message = f"Cannot replay revisions on backup {manifest.name}. {error} {_describe_base_point(manifest)}"
         # The base backup is exactly the snapshot that etcd sent, so it must not be reported as damaged.
-        raise AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False) from error
+        raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False) from error
     except DivergedError as error:
         cause = f"Revision {error.revision} does not continue the timeline of backup {manifest.name}."
         raise AgentError(

@@ -237,7 +237,7 @@ def _base_is_too_recent(base: BackupManifest, time: datetime) -> AgentError:
         f"Backup {base.name} has writes that were recorded after {timestamp(time)}. The clocks of the nodes may differ."
         f" Name an earlier backup to start from. The nearest restorable point is revision {base.latest_revision}."
     )
-    return AgentError(ErrorCode.TARGET_NOT_RESTORABLE, message, retryable=False)
+    return AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False)
 
 
 async def _find_arrival(timeline: Timeline, base: BackupManifest, revision: int, reach: int) -> datetime | None:

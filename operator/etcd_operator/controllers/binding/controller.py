@@ -275,7 +275,7 @@ class ApiServerBindingController(BaseController[BindingMemory]):
             return Result(requeue_after=plan.requeue_after)
         # Stray writes keep the phase Degraded during a rollout, and a terminating pod can still turn out to be stray.
         is_rolling_out = (
-            status.phase == "RollingOut"
+            status.phase == "Updating"
             or any(not (instance.bound and instance.verified) for instance in status.instances)
             or any(pod.is_terminating for pod in observed.pods)
         )

@@ -100,7 +100,7 @@ def _evaluate(
         message = f"Checking {_clusters(observed)} before changing {target_name(observed.binding)}."
         return _Report("Pending", "False", Reason.CHECKING, message)
     detail = note or _rollout_detail(observed, instances)
-    return _Report("RollingOut", "False", Reason.ROLLING_OUT, f"{progress} {detail}".rstrip())
+    return _Report("Updating", "False", Reason.UPDATING, f"{progress} {detail}".rstrip())
 
 
 def _bound_despite(problem: Problem, observed: Observation, instances: tuple[InstanceStatus, ...]) -> Status:
@@ -266,7 +266,7 @@ def build_migration_status(
     elif observed.is_standby and has_opened(observed):
         detail = plan.waiting_for.message if plan.waiting_for else ""
         message = sentences(f"The API servers are switching to {cluster_name(observed)}.", detail)
-        report = _Report("RollingOut", "False", Reason.ROLLING_OUT, message)
+        report = _Report("Updating", "False", Reason.UPDATING, message)
     else:
         report = _Report("Pending", "False", reason, message)
     states = (*_condition_states(report), ready_for_cutover)
@@ -287,7 +287,7 @@ def build_deletion_status(observed: Observation, plan: BindingPlan) -> ApiServer
     """Report what the deletion waits for. The other fields stay, because the API servers may still use the etcd."""
     previous = observed.binding.status
     message = sentences("The binding is being deleted.", plan.problem.message if plan.problem else plan.waiting)
-    report = _Report("RollingOut", "Unknown", Reason.ROLLING_OUT, message)
+    report = _Report("Updating", "Unknown", Reason.UPDATING, message)
     if plan.problem:
         report = _Report("Degraded", "Unknown", plan.problem.reason, message)
     generation = observed.binding.metadata.generation

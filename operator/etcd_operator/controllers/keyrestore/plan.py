@@ -39,7 +39,7 @@ _RESTART_POLL_SECONDS = 1.0
 _FINAL_SOURCE_REASONS = (
     RestoreReason.BACKUP_AMBIGUOUS,
     RestoreReason.BACKUP_FAILED,
-    RestoreReason.TARGET_NOT_RESTORABLE,
+    RestoreReason.POINT_NOT_RESTORABLE,
 )
 
 

@@ -18,7 +18,7 @@ _PHASE_BY_REASON: dict[str, str] = {
     RestoreReason.CLUSTER_DELETED: "Failed",
     RestoreReason.SUPERSEDED: "Failed",
     RestoreReason.BACKUP_AMBIGUOUS: "Failed",
-    RestoreReason.TARGET_NOT_RESTORABLE: "Failed",
+    RestoreReason.POINT_NOT_RESTORABLE: "Failed",
     RestoreReason.CLUSTER_INACTIVE: "Failed",
     RestoreReason.REFUSED: "Failed",
     RestoreReason.EXPIRED: "Failed",

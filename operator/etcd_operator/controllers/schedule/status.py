@@ -16,7 +16,7 @@ from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import restore_windows
+from etcd_operator.controllers.schedule.state.recording import recovery_windows
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
@@ -71,7 +71,7 @@ def build_status(
         next_schedule_time=next_run_time(observed, timetable),
         last_backup=_backup_summary(observed.good_backups[-1]) if observed.good_backups else None,
         held_backups=_held_summaries(observed, pause) or None,
-        restore_windows=restore_windows(observed) or None,
+        recovery_windows=recovery_windows(observed) or None,
         last_replay_test=last_test_result(observed),
         internal=store_check_record(observed).model_copy(update={"expired_after": expired_after(observed)}),
         size_trend=size_trend(observed.good_backups),
@@ -90,7 +90,7 @@ def build_invalid_status(observed: Observation, cause: str) -> EtcdBackupSchedul
         "phase": "Invalid",
         "message": message,
         "next_schedule_time": None,
-        "restore_windows": restore_windows(observed) or None,
+        "recovery_windows": recovery_windows(observed) or None,
         "conditions": _conditions(observed, up_to_date, degraded, ready),
     }
     return observed.schedule.status.model_copy(update=update)

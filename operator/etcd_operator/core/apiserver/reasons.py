@@ -8,7 +8,7 @@ class Reason(StrEnum):
 
     # The binding makes progress or is complete.
     CHECKING = "Checking"
-    ROLLING_OUT = "RollingOut"
+    UPDATING = "Updating"
     BOUND = "Bound"
     MANUAL = "Manual"
     AGENTS_STARTING = "AgentsStarting"
@@ -65,7 +65,7 @@ class Reason(StrEnum):
     MANIFEST_CHANGED = "ManifestChanged"
     FILES_UNREADABLE = "FilesUnreadable"
     API_SERVER_NOT_READY = "ApiServerNotReady"
-    ROLLBACK_FAILED = "RollbackFailed"
+    REVERT_FAILED = "RevertFailed"
     ORIGINAL_ETCD_RETIRED = "OriginalEtcdRetired"
 
     # The control plane is not ready for the cutover of a migration.

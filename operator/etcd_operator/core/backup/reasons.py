@@ -59,7 +59,7 @@ class RestoreReason(StrEnum):
     BACKUP_FAILED = "BackupFailed"
     INCOMPATIBLE_VERSION = "IncompatibleVersion"
     IDENTITY_INVALID = "IdentityInvalid"
-    TARGET_NOT_RESTORABLE = "TargetNotRestorable"
+    POINT_NOT_RESTORABLE = "PointNotRestorable"
     BACKUP_SELECTED = "BackupSelected"
     WAITING_FOR_OTHER_RESTORE = "WaitingForOtherRestore"
     AVAILABILITY_UNKNOWN = "AvailabilityUnknown"

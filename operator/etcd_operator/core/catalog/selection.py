@@ -158,7 +158,7 @@ def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: d
     """Whether the refused target time has passed, and may be in a segment that the recorder has not stored yet."""
     time = query.target.time
     is_recent = time is not None and time <= now and is_in_next_segment(time, query.part_of(catalog), now)
-    return is_recent and refusal.code == ErrorCode.TARGET_NOT_RESTORABLE
+    return is_recent and refusal.code == ErrorCode.POINT_NOT_RESTORABLE
 
 
 def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
@@ -273,7 +273,7 @@ def _select_on_branch(catalog: Catalog, bases: Sequence[BackupManifest], query: 
 def _refuse_unreachable(catalog: Catalog, bases: Sequence[BackupManifest], query: Query) -> Failed:
     window = f"the recovery window of backup {query.name}" if query.name else "the recovery window"
     return _refuse(
-        ErrorCode.TARGET_NOT_RESTORABLE,
+        ErrorCode.POINT_NOT_RESTORABLE,
         f"Cannot restore {query.target}, because it is outside {window}.",
         describe_nearest(query.target, [Base.of(base) for base in bases], catalog.recording),
         _describe_last_backup(catalog, query),
@@ -486,7 +486,7 @@ def _refuse_missing_base(catalog: Catalog, query: Query, heads: Sequence[Timelin
     refusal = _select_latest(catalog, query, now)
     if isinstance(refusal, Point):
         offer = f"This is the latest point without those writes. {_describe_point(refusal, query)}"
-        refusal = _refuse(ErrorCode.TARGET_NOT_RESTORABLE, offer)
+        refusal = _refuse(ErrorCode.POINT_NOT_RESTORABLE, offer)
     return replace(refusal, message=sentences(cause, refusal.message))
 
 
@@ -576,16 +576,16 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
         reached = max(point.revision or 0, point.base.latest_revision) if has_point else 0
         if backup := _find_lost_backup(catalog, ancestor, reached):
             cause = f"Backup {backup.name} has later writes, but cannot be used."
-            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, cause, backup.problem)
+            return _refuse(ErrorCode.POINT_NOT_RESTORABLE, cause, backup.problem)
         has_later_segments = ancestor.limit(catalog.recording.last_revision(ancestor.timeline.name)) > reached
         if has_later_segments and has_point:
             return _refuse(
-                ErrorCode.TARGET_NOT_RESTORABLE,
+                ErrorCode.POINT_NOT_RESTORABLE,
                 "Cannot restore the latest revision, because the continuous backup has a gap or an invalid segment, "
                 "and no backup follows it. If the cluster still runs, take a backup.",
             )
         if has_later_segments and has_recorded_writes(catalog.recording, ancestor.timeline.name):
-            return _refuse(ErrorCode.TARGET_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
+            return _refuse(ErrorCode.POINT_NOT_RESTORABLE, _describe_missing_base([ancestor.timeline]))
         if has_point:
             break
     return _find_later_unreadable(catalog, _complete_until(ancestry, point), now)

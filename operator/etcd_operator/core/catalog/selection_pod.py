@@ -30,11 +30,11 @@ _SLOW_SEARCH = timedelta(seconds=30)
 #: The refusals that end a restore, because its source cannot be changed. The pod retries after any other error.
 _FINAL_REASONS: dict[str, RestoreReason] = {
     ErrorCode.BACKUP_AMBIGUOUS: RestoreReason.BACKUP_AMBIGUOUS,
-    ErrorCode.BACKUP_DAMAGED: RestoreReason.TARGET_NOT_RESTORABLE,
-    ErrorCode.BACKUP_NOT_FOUND: RestoreReason.TARGET_NOT_RESTORABLE,
-    ErrorCode.SEGMENT_DAMAGED: RestoreReason.TARGET_NOT_RESTORABLE,
-    ErrorCode.STORE_EMPTY: RestoreReason.TARGET_NOT_RESTORABLE,
-    ErrorCode.TARGET_NOT_RESTORABLE: RestoreReason.TARGET_NOT_RESTORABLE,
+    ErrorCode.BACKUP_DAMAGED: RestoreReason.POINT_NOT_RESTORABLE,
+    ErrorCode.BACKUP_NOT_FOUND: RestoreReason.POINT_NOT_RESTORABLE,
+    ErrorCode.SEGMENT_DAMAGED: RestoreReason.POINT_NOT_RESTORABLE,
+    ErrorCode.STORE_EMPTY: RestoreReason.POINT_NOT_RESTORABLE,
+    ErrorCode.POINT_NOT_RESTORABLE: RestoreReason.POINT_NOT_RESTORABLE,
 }
 
 

@@ -91,7 +91,7 @@ class ErrorCode(StrEnum):
     STORE_EMPTY = "StoreEmpty"
     STORE_ERROR = "StoreError"
     TARGET_NOT_FENCED = "TargetNotFenced"
-    TARGET_NOT_RESTORABLE = "TargetNotRestorable"
+    POINT_NOT_RESTORABLE = "PointNotRestorable"
     VERIFICATION_FAILED = "VerificationFailed"
     WRONG_CLUSTER = "WrongCluster"
     UNKNOWN = "Unknown"

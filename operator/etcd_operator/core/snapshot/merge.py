@@ -158,7 +158,7 @@ class MergePlanner:
         settings = read_settings(base)
         if settings.version and tuple(map(int, settings.version.split("."))) > NEWEST_STORAGE_VERSION:
             message = f"It has the storage format of etcd {settings.version}, which this release cannot extend."
-            raise InvalidSnapshotError(ErrorCode.TARGET_NOT_RESTORABLE, message)
+            raise InvalidSnapshotError(ErrorCode.POINT_NOT_RESTORABLE, message)
         self._base = base
         self._base_compaction = settings.compacted_revision
         self._compaction = compaction
@@ -405,6 +405,6 @@ def _read_bucket(database: Database, entries: Iterable[Entry]) -> dict[bytes, by
     bucket = {}
     for entry in entries:
         if entry.is_bucket:
-            raise InvalidSnapshotError(ErrorCode.TARGET_NOT_RESTORABLE, "It has a bucket that etcd does not create.")
+            raise InvalidSnapshotError(ErrorCode.POINT_NOT_RESTORABLE, "It has a bucket that etcd does not create.")
         bucket[entry.key] = database.read_value(entry)
     return bucket

@@ -23,7 +23,7 @@ def wait_until_recording(world: Simulation) -> None:
 
 
 def windows(world: Simulation) -> list[Manifest]:
-    return list(world.status(*SCHEDULE).get("restoreWindows", ()))
+    return list(world.status(*SCHEDULE).get("recoveryWindows", ()))
 
 
 def keys(world: Simulation) -> frozenset[str]:

@@ -196,7 +196,7 @@ def test_target_outside_the_windows_fails_and_never_runs_later(world: Simulation
     record(world)
     cluster_id = world.status("EtcdCluster", "a")["clusterID"]
     assert restore(world, {"time": timestamp(world.now + timedelta(seconds=offset))}) == "Failed"
-    assert reason(world, *RESTORE) == "TargetNotRestorable"
+    assert reason(world, *RESTORE) == "PointNotRestorable"
     world.wait_for_scheduled_backups(3)
     world.user.delete(*RESTORE)
     world.run(2)
@@ -245,7 +245,7 @@ def test_status_says_until_when_it_has_recorded_soon_after_the_recording_stops(w
     world.user.fill("a", 1)
     world.run(9, seconds=2)
     status = world.status(*SCHEDULE)
-    end = status["restoreWindows"][-1]["end"]
+    end = status["recoveryWindows"][-1]["end"]
     assert re.search(rf"The recovery window is from \S+ until {end}\.", status["message"])
     assert datetime.fromisoformat(end) <= stopped_at
     assert not world.is_ready(*SCHEDULE)

@@ -103,7 +103,7 @@ def test_copy_records_its_own_timeline_under_the_same_prefix(world: Simulation) 
     recorded = last_recorded_revision(world, original.timeline_id)
     world.user.fill("a", 10)
     world.run(20, seconds=3)
-    windows = world.status(*SCHEDULE)["restoreWindows"]
+    windows = world.status(*SCHEDULE)["recoveryWindows"]
     assert (windows[-1]["clusterID"], "end" in windows[-1]) == (last_backup(world).timeline_id, False)
     assert last_recorded_revision(world, original.timeline_id) == recorded
     assert last_recorded_revision(world, last_backup(world).timeline_id) >= recorded + 10

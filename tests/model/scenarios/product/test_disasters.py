@@ -748,7 +748,7 @@ def test_window_without_a_base_gets_a_new_one(world: Simulation, files: str) -> 
     lost_at = world.now
     lose_last_base(world, files)
     world.run(25, seconds=40)
-    (window,) = world.status(*SCHEDULE)["restoreWindows"]
+    (window,) = world.status(*SCHEDULE)["recoveryWindows"]
     assert window["start"] > lost_at.isoformat()
     expected = write_and_store(world)
     assert recover_from_total_loss(world, "EtcdCluster", FROM_SCHEDULE) == []

@@ -228,7 +228,7 @@ def test_missing_base_closes_its_window_and_is_replaced(world: Simulation, lost:
     lose_files(world, *(files.values() if lost == "both" else [files[lost]]))
     wait_for_listing(world)
     assert (world.is_ready("EtcdBackup", base.name), reason(world, "EtcdBackup", base.name)) == (False, "Missing")
-    (window,) = world.status(*SCHEDULE)["restoreWindows"]
+    (window,) = world.status(*SCHEDULE)["recoveryWindows"]
     assert window["start"] > timestamp(lost_at)
     assert world.is_ready(*SCHEDULE)
     assert restore(world, FROM_SCHEDULE) == "Completed"
@@ -241,7 +241,7 @@ def test_missing_segments_close_the_window_and_cause_a_base(world: Simulation) -
     lost_at = world.now
     lose_files(world, *world.bucket.segment_names())
     wait_for_listing(world)
-    assert all(window["start"] > timestamp(lost_at) for window in world.status(*SCHEDULE)["restoreWindows"])
+    assert all(window["start"] > timestamp(lost_at) for window in world.status(*SCHEDULE)["recoveryWindows"])
     assert restore(world, FROM_SCHEDULE) == "Completed"
     assert key_count(world) == 110
 

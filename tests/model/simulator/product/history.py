@@ -70,8 +70,8 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a deleted stored backup": lambda scene: len(scene.world.bucket.history) > len(scene.world.bucket.backups),
     "a locked backup": lambda scene: any("lockedUntil" in raw.get("status", {}) for raw in scene.objects("EtcdBackup")),
     "a completed restore": lambda scene: scene.names("EtcdRestore", "Completed"),
-    "a restore window": lambda scene: any(
-        "restoreWindows" in raw.get("status", {}) for raw in scene.objects("EtcdBackupSchedule")
+    "a recovery window": lambda scene: any(
+        "recoveryWindows" in raw.get("status", {}) for raw in scene.objects("EtcdBackupSchedule")
     ),
     "a completed replay": lambda scene: any(
         "revision" in raw.get("status", {}).get("source", {}).get("location", {}) and is_ready(raw)

@@ -244,7 +244,7 @@ def _roll_back_volumes(scene: Scene) -> None:
         world.faults.kill_recorders()
     world.recorders.hang = False
     world.run(10)
-    if world.leader(cluster) and world.status("EtcdBackupSchedule", f"{cluster}-auto").get("restoreWindows"):
+    if world.leader(cluster) and world.status("EtcdBackupSchedule", f"{cluster}-auto").get("recoveryWindows"):
         for serial, keys in recorded.items():
             world.ledger.rolled_back_in[serial] |= lost & keys
     world.wait_for_scheduled_backups(scene.random.choice([0, 3]))

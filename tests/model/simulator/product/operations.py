@@ -517,7 +517,7 @@ OPERATIONS: dict[str, Operation] = {
     "binding": Operation(
         start=bind_tenant,
         revert=lambda scene: scene.world.user.delete("ApiServerBinding", scene.random.choice(TENANTS)),
-        is_active=lambda scene: scene.names("ApiServerBinding", "Pending", "RollingOut"),
+        is_active=lambda scene: scene.names("ApiServerBinding", "Pending", "Updating"),
     ),
     "overrides": Operation(
         prepare=_have_neighbor_and_tenant,

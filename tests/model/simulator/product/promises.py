@@ -427,7 +427,7 @@ class Promises:
     def _check_ready_schedule(self, raw: Manifest) -> None:
         """The store has a base and segments for the start of a window that is open."""
         name, bucket = raw["metadata"]["name"], self._world.bucket
-        windows = [window for window in raw["status"].get("restoreWindows", ()) if "end" not in window]
+        windows = [window for window in raw["status"].get("recoveryWindows", ()) if "end" not in window]
         if raw["spec"]["continuous"]["enabled"] and raw["status"]["phase"] == "Active":
             require(2, windows, f"{name} is Ready, but has no open window")
         just_lost = [file for file, time in bucket.lost_at.items() if self._world.now - time < MAX_LISTING_AGE]

@@ -234,7 +234,7 @@ def test_unresponsive_kubelet_is_reported(node: Node) -> None:
 def test_api_server_unready_after_rollback_is_reported(node: Node) -> None:
     files_before, node.accepts = node.file_contents(), lambda flags, ca: False
     result = switch(node)
-    assert (result.result, result.reason) == ("RolledBack", "RollbackFailed")
+    assert (result.result, result.reason) == ("RolledBack", "RevertFailed")
     assert node.file_contents() == files_before
 
 

@@ -34,7 +34,7 @@ def data_file(folder: Path, name: str) -> Path:
 async def refusal(store: Folder) -> str:
     with pytest.raises(AgentError) as raised:
         await select_point(Query(), store)
-    assert raised.value.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.TARGET_NOT_RESTORABLE)
+    assert raised.value.code in (ErrorCode.BACKUP_AMBIGUOUS, ErrorCode.POINT_NOT_RESTORABLE)
     return str(raised.value)
 
 

@@ -285,7 +285,7 @@ async def test_encrypted_segment_needs_its_key(replay: Replay) -> None:
 )
 async def test_unknown_storage_version_is_refused(replay: Replay, buckets: Buckets) -> None:
     await replay.record(buckets=buckets)
-    assert "point is backup base itself, at revision 6" in await replay.refusal(21, ErrorCode.TARGET_NOT_RESTORABLE)
+    assert "point is backup base itself, at revision 6" in await replay.refusal(21, ErrorCode.POINT_NOT_RESTORABLE)
 
 
 def test_every_supported_etcd_has_a_known_storage_version() -> None:

@@ -113,7 +113,7 @@ def test_deleted_cluster_keeps_its_binding_and_accepts_no_new_one(kube: FakeKube
     kube.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated CA"}))
     kube.events.clear()
     reconcile(3)
-    assert [event.split(":")[0] for event in kube.events] == ["Configured", "RollingOut", "Bound"]
+    assert [event.split(":")[0] for event in kube.events] == ["Configured", "Updating", "Bound"]
     kube.put("ApiServerBinding", "b", binding(target={"manual": {}}))
     reconcile(3)
     assert bound_reason(kube) == "ClusterNotFound"
@@ -124,7 +124,7 @@ def test_ca_rotation_is_reported_as_rollout(kube: FakeKube, reconcile: Reconcile
     kube.events.clear()
     kube.put("Secret", "a-client", secret({**ACCESS, "ca.crt": b"a rotated CA"}))
     reconcile(3)
-    assert [event.split(":")[0] for event in kube.events] == ["Configured", "RollingOut", "Bound"]
+    assert [event.split(":")[0] for event in kube.events] == ["Configured", "Updating", "Bound"]
 
 
 def test_write_that_restarts_nothing_is_not_reported_as_rollout(kube: FakeKube, reconcile: ReconcileRunner) -> None:

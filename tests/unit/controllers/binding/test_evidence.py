@@ -10,7 +10,7 @@ from unit.controllers.binding.fakes import ACCESS, URL, secret
 from unit.controllers.binding.hosted_world import OLD_ETCD, HostedWorld
 
 BOUND = ("Bound", "Bound")
-WAITING = ("RollingOut", "RollingOut")
+WAITING = ("Updating", "Updating")
 
 
 @pytest.fixture

@@ -115,7 +115,7 @@ def test_node_lost_during_agent_run_blocks_rollout() -> None:
     step = next_step(observe_nodes(lost, node("n2")))
     assert isinstance(step, BindingPlan)
     assert "is running on node n1" in step.waiting
-    result = Result(result="RolledBack", reason=Reason.ROLLBACK_FAILED, message="m")
+    result = Result(result="RolledBack", reason=Reason.REVERT_FAILED, message="m")
     assert isinstance(
         next_step(
             observe_nodes(replace(lost, agent=agent(expect_start_agent(observed), observed, result, ago=1)), node("n2"))
@@ -393,7 +393,7 @@ def test_status_reports_rollout_progress_and_wait_reason() -> None:
     observed = observe_nodes(configured_node("n1"), node("n2"), node("n3"))
     result = build_status(observed, desired_config(observed), None, note="Waiting for node n2.")
     assert (result.phase, result.message) == (
-        "RollingOut",
+        "Updating",
         "1 of 3 instances is ready and uses EtcdCluster a. Waiting for node n2.",
     )
     assert result.ready_instances == "1/3"

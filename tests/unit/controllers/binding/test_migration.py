@@ -246,7 +246,7 @@ def test_node_that_is_down_keeps_its_agent_and_switches_later(standby: Migration
     standby.run()
     standby.seconds = 3600
     standby.run()
-    assert standby.binding.status["phase"] == "RollingOut"
+    assert standby.binding.status["phase"] == "Updating"
     assert not standby.binding.status["migration"]["switched"]
     assert URLS[0] in standby.kubeadm_config()
     standby.tenant.down.clear()

@@ -490,13 +490,13 @@ def test_bound_requires_all_instances_updated_and_ready() -> None:
     after = configured_workload(make_observation())
     both = (pod("p", after), pod("q", after))
     leases = LeaseEvidence(renewed=frozenset("pq"))
-    assert bound(make_observation(workload=after, pods=both)) == ("False", "RollingOut", "0/2")
+    assert bound(make_observation(workload=after, pods=both)) == ("False", "Updating", "0/2")
     assert bound(make_observation(workload=after, pods=both, leases=leases)) == ("True", "Bound", "2/2")
     old = pod("r", workload())
-    assert bound(make_observation(workload=after, pods=(*both, old), leases=leases))[:2] == ("False", "RollingOut")
+    assert bound(make_observation(workload=after, pods=(*both, old), leases=leases))[:2] == ("False", "Updating")
     assert bound(make_observation(workload=after, pods=(both[0], pod("q", after, ready=False)), leases=leases)) == (
         "False",
-        "RollingOut",
+        "Updating",
         "1/2",
     )
 

@@ -83,7 +83,7 @@ def test_binding_is_not_ready_while_a_pod_on_another_etcd_terminates(world: Host
     world.run()
     pod["metadata"]["deletionTimestamp"] = START.isoformat()
     world.run()
-    assert world.state == ("RollingOut", "RollingOut")
+    assert world.state == ("Updating", "Updating")
     world.delete_pod("stray")
     world.run()
     assert world.state == BOUND

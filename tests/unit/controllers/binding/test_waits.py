@@ -26,7 +26,7 @@ def test_restart_that_is_undone_once_is_repeated(world: HostedWorld) -> None:
     undo_restart(world)
     world.restart_operator()
     world.run()
-    assert world.state == ("RollingOut", "RollingOut")
+    assert world.state == ("Updating", "Updating")
     assert world.workload["spec"]["template"]["metadata"]["annotations"][CLUSTER_ID] == "2"
 
 

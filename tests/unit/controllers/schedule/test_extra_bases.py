@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base, find_recording_problem
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, validated_timetable
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
-from etcd_operator.controllers.schedule.state.recording import restore_windows
+from etcd_operator.controllers.schedule.state.recording import recovery_windows
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -96,7 +96,7 @@ def test_extra_bases_add_little_to_the_retained_snapshots(
     timelapse = Timelapse(writes_per_second, retention, period)
     observed = timelapse.run(15 * DAY if period > DAY else 10 * DAY)
     assert timelapse.most_kept <= most_kept
-    (window,) = restore_windows(observed)
+    (window,) = recovery_windows(observed)
     assert (window.end, observed.at - window.start >= covered) == (None, True)
 
 

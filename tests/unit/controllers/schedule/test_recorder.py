@@ -19,7 +19,7 @@ from etcd_operator.controllers.schedule.plan.runs import find_due_run
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.resources import liveness_probe, startup_probe
 from etcd_operator.controllers.schedule.state.observation import Observation, RecorderState
-from etcd_operator.controllers.schedule.state.recording import current_span, present_base, restore_windows
+from etcd_operator.controllers.schedule.state.recording import current_span, present_base, recovery_windows
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
@@ -132,10 +132,10 @@ async def test_new_recorder_replaces_the_old_one_only_after_it_has_reached_the_s
         {"timeline_id": "e0", "revision": 150},
     ],
 )
-def test_unusable_base_gives_no_restore_window(changes: dict[str, Any]) -> None:
+def test_unusable_base_gives_no_recovery_window(changes: dict[str, Any]) -> None:
     assert (find_recording_problem(recorded(1)), find_extra_base(recorded(1))) == (None, None)
     observed = with_backup(recorded(1), 0, **changes)
-    assert restore_windows(observed) == ()
+    assert recovery_windows(observed) == ()
     assert find_recording_problem(observed)
     assert find_extra_base(observed)
 
@@ -156,25 +156,25 @@ def test_extra_bases_follow_a_change_of_keys_one_at_a_time() -> None:
 def test_window_is_open_only_while_the_recorder_is_current(changes: dict[str, Any]) -> None:
     observed = recorded(1)
     assert observed.recorder.report
-    assert [window.end for window in restore_windows(observed)] == [None]
+    assert [window.end for window in recovery_windows(observed)] == [None]
     observed = with_recorder(observed, report=replace(observed.recorder.report, **changes))
     assert current_span(observed) is None
-    assert [window.end for window in restore_windows(observed)] == [NOW]
+    assert [window.end for window in recovery_windows(observed)] == [NOW]
 
 
 def test_window_before_a_gap_is_closed() -> None:
     end = NOW - timedelta(minutes=5)
     span = Span(timeline="ns.e1", first_revision=101, last_revision=120, since_ms=1, until_ms=to_milliseconds(end))
     observed = with_recorder(recorded(1), recording=Recording(spans=(span,)))
-    assert [window.end for window in restore_windows(observed)] == [end]
+    assert [window.end for window in recovery_windows(observed)] == [end]
 
 
 @pytest.mark.parametrize("changes", [{"timeline_id": "e0"}, {"completed_at": NOW}])
 def test_window_of_a_stopped_recorder_ends_with_its_base(changes: dict[str, Any]) -> None:
     window = {"clusterID": "e1", "start": NOW - timedelta(hours=1), "end": NOW}
-    observed = replace(patched(recorded(1), status={"restoreWindows": [window]}), recorder=RecorderState())
-    assert restore_windows(observed)
-    assert not restore_windows(with_backup(observed, 0, **changes))
+    observed = replace(patched(recorded(1), status={"recoveryWindows": [window]}), recorder=RecorderState())
+    assert recovery_windows(observed)
+    assert not recovery_windows(with_backup(observed, 0, **changes))
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ def test_window_of_a_stopped_recorder_ends_with_its_base(changes: dict[str, Any]
 )
 def test_revisions_that_failed_their_test_leave_the_window(report: dict[str, Any], first_base: int) -> None:
     observed = replace(recorded(2, verify="Restore"), replay_test=store_run(report))
-    (window,) = restore_windows(patched(observed, status={"lastReplayTest": last_test_result(observed)}))
+    (window,) = recovery_windows(patched(observed, status={"lastReplayTest": last_test_result(observed)}))
     assert window.start == observed.backups[first_base].created_at + timedelta(seconds=1)
 
 

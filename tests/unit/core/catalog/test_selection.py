@@ -347,20 +347,20 @@ def test_gap_after_the_first_writes_offers_those() -> None:
 @pytest.mark.parametrize("revision", [9000, 9006])
 def test_only_recorded_writes_of_a_child_are_targets(revision: int) -> None:
     stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES)
-    assert refusal(stored, query(target=Target(revision=revision))).code == ErrorCode.TARGET_NOT_RESTORABLE
+    assert refusal(stored, query(target=Target(revision=revision))).code == ErrorCode.POINT_NOT_RESTORABLE
 
 
 def test_revision_of_two_children_is_no_target() -> None:
     sibling = markers(forked("a1", 100, "d1", 99) + started("d1", 100, 9000))
     stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES, *sibling, segments("d1", 9001, 9009, 100, 101))
-    assert refusal(stored, query(target=Target(revision=9003))).code == ErrorCode.TARGET_NOT_RESTORABLE
+    assert refusal(stored, query(target=Target(revision=9003))).code == ErrorCode.POINT_NOT_RESTORABLE
 
 
 def test_forged_cycle_of_origins_ends() -> None:
     history = forked("c2", 9900, "c1", 99) + started("c1", 9900, 9000)
     history += forked("c1", 9000, "c2", 99) + started("c2", 9000, 9900)
     stored = catalog(*PRODUCTION, *markers(history), segments("c2", 9901, 9905, 100, 101))
-    assert refusal(stored, query(target=Target(revision=9903))).code == ErrorCode.TARGET_NOT_RESTORABLE
+    assert refusal(stored, query(target=Target(revision=9903))).code == ErrorCode.POINT_NOT_RESTORABLE
 
 
 def test_marker_of_a_rollback_leads_to_the_earlier_data() -> None:
@@ -404,7 +404,7 @@ def test_unrelated_cluster_with_the_same_revisions_does_not_hide_a_route() -> No
     others: Any = (backup("f1", 5, 7, cluster="other"), *other, segments("f2", 9001, 9009, 100, 101))
     stored = catalog(*PRODUCTION, *origin_of_c1(), RESTORED_WRITES, *others)
     assert point(stored, query(name=name_at(60), target=Target(revision=9005))) == (name_at(60), 9005)
-    assert refusal(stored, query(target=Target(revision=9005))).code == ErrorCode.TARGET_NOT_RESTORABLE
+    assert refusal(stored, query(target=Target(revision=9005))).code == ErrorCode.POINT_NOT_RESTORABLE
     assert candidates(stored) == [(name_at(60), 9005), (name_at(5), 9009)]
 
 

@@ -81,9 +81,9 @@ def test_foreign_data_is_restored_only_by_name(
         ("StoreError", True, "WaitingForBackup"),
         ("BackupAmbiguous", True, "WaitingForBackup"),
         ("BackupAmbiguous", False, "BackupAmbiguous"),
-        ("BackupNotFound", False, "TargetNotRestorable"),
-        ("StoreEmpty", False, "TargetNotRestorable"),
-        ("SegmentDamaged", False, "TargetNotRestorable"),
+        ("BackupNotFound", False, "PointNotRestorable"),
+        ("StoreEmpty", False, "PointNotRestorable"),
+        ("SegmentDamaged", False, "PointNotRestorable"),
         ("DecryptionKeyMissing", False, "IdentityInvalid"),
     ],
 )

@@ -452,13 +452,13 @@ spec:
                   type: string
                   maxLength: 512
                 phase:
-                  description: 'Summary of the state. Pending: waiting for a check or a dependency. RollingOut:
-                    not all instances are updated and ready. Bound: all instances use the EtcdCluster. Manual: status.arguments
+                  description: 'Summary of the state. Pending: waiting for a check or a dependency. Updating: not
+                    all instances are updated and ready. Bound: all instances use the EtcdCluster. Manual: status.arguments
                     is ready for you to apply. Degraded: a problem needs attention.'
                   type: string
                   enum:
                     - Pending
-                    - RollingOut
+                    - Updating
                     - Bound
                     - Manual
                     - Degraded

@@ -437,7 +437,7 @@ spec:
                           pattern: ^([A-Za-z0-9_=][A-Za-z0-9._=-]*(/[A-Za-z0-9_=][A-Za-z0-9._=-]*)*)?$
                           default: ''
                 continuous:
-                  description: Continuous backup, which allows point-in-time recovery (PITR) within status.restoreWindows.
+                  description: Continuous backup, which allows point-in-time recovery (PITR) within status.recoveryWindows.
                   type: object
                   properties:
                     enabled:
@@ -766,7 +766,7 @@ spec:
                         description: Timeline ID of the backup.
                         type: string
                         maxLength: 512
-                restoreWindows:
+                recoveryWindows:
                   description: The recovery windows of continuous backup, oldest first. Only the latest 32 are listed.
                   type: array
                   maxItems: 32

@@ -373,7 +373,7 @@ def _switching(node: ControlPlaneNode) -> Problem:
         f"Waiting for node {node.name} to switch. If the node is down, start it or remove it from the cluster."
         f" Otherwise, check pod kube-system/{agent_name(node.name)}."
     )
-    return Problem(reason=Reason.ROLLING_OUT, message=message)
+    return Problem(reason=Reason.UPDATING, message=message)
 
 
 def _plan_start(node: ControlPlaneNode, start: StartAgent) -> _NodePlan:

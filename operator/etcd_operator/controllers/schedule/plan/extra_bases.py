@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from itertools import pairwise
 
-from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
+from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import base_of, replayable_recording
 from etcd_operator.core.backup.retention import Limits
@@ -30,7 +30,7 @@ def surplus_bases(observed: Observation, limits: Limits, expired: Collection[Bac
         and backup.revision < last_revisions[backup.timeline_id]
     ]
     reachable = [backup for backup in _reachable_bases(observed, bases) if backup in extra]
-    limit = max(limits.keep_last or 0, MAX_RESTORE_WINDOWS if limits.max_age_seconds else MIN_BASES_AFTER_GAPS)
+    limit = max(limits.keep_last or 0, MAX_RECOVERY_WINDOWS if limits.max_age_seconds else MIN_BASES_AFTER_GAPS)
     # One kind at a time, because the base from which another is reachable can be one of the oldest.
     return reachable or extra[:-limit]
 

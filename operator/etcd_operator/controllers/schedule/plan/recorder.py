@@ -22,7 +22,7 @@ from etcd_operator.controllers.schedule.state.recording import (
     current_span,
     is_recording_restorable,
     reaches,
-    restore_windows,
+    recovery_windows,
     seconds_until_late,
     should_record,
 )
@@ -276,7 +276,7 @@ def find_recording_problem(observed: Observation) -> Problem | None:
 
 
 def _describe_missing_base(observed: Observation) -> Problem | None:
-    if any(window.end is None for window in restore_windows(observed)):
+    if any(window.end is None for window in recovery_windows(observed)):
         return None
     if is_recording_restorable(observed):
         return _waiting("Waiting for the recorder to store its next segment.")
@@ -294,7 +294,7 @@ def _describe_missing_base(observed: Observation) -> Problem | None:
 
 def describe_last_window(observed: Observation) -> str:
     """State the recovery window of the cluster's present data. Return "" if it has none."""
-    windows = [window for window in restore_windows(observed) if window.cluster_id == observed.timeline_id]
+    windows = [window for window in recovery_windows(observed) if window.cluster_id == observed.timeline_id]
     if not windows or not should_record(observed):
         return ""
     start, end = windows[-1].start, windows[-1].end

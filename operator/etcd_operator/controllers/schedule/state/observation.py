@@ -168,7 +168,7 @@ class Observation:
     @property
     def has_segments(self) -> bool:
         """Whether continuous backup records, or has left something to restore."""
-        return self.schedule.spec.continuous.enabled or bool(self.schedule.status.restore_windows)
+        return self.schedule.spec.continuous.enabled or bool(self.schedule.status.recovery_windows)
 
     @property
     def jitter(self) -> timedelta:

@@ -5,8 +5,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 
-from etcd_operator.api.continuous import RestoreWindow
-from etcd_operator.api.schedule import MAX_RESTORE_WINDOWS
+from etcd_operator.api.continuous import RecoveryWindow
+from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.core.continuous.segments import (
     Recording,
@@ -85,22 +85,22 @@ def bases(observed: Observation) -> list[Base]:
     return [base_of(observed, backup) for backup in observed.base_backups]
 
 
-def restore_windows(observed: Observation) -> tuple[RestoreWindow, ...]:
-    """Return the value of `status.restoreWindows`."""
+def recovery_windows(observed: Observation) -> tuple[RecoveryWindow, ...]:
+    """Return the value of `status.recoveryWindows`."""
     recording, span = replayable_recording(observed), current_span(observed)
     if recording is None:
         return tuple(
-            filter(None, (_keep(observed, window) for window in observed.schedule.status.restore_windows or ()))
+            filter(None, (_keep(observed, window) for window in observed.schedule.status.recovery_windows or ()))
         )
     windows = find_windows(bases(observed), recording.with_spans([span] if span else []))
     return tuple(
-        RestoreWindow(
+        RecoveryWindow(
             cluster_id=timeline_id_in(window.timeline),
             start=window.start,
             end=None if span and _grows_with(window, span) else window.end,
             after_hibernation=_follows_hibernation(observed, window, windows) or None,
         )
-        for window in windows[-MAX_RESTORE_WINDOWS:]
+        for window in windows[-MAX_RECOVERY_WINDOWS:]
     )
 
 
@@ -125,7 +125,7 @@ def _failed_test_spans(observed: Observation) -> Iterator[Span]:
 
 def _follows_hibernation(observed: Observation, window: Window, windows: Sequence[Window]) -> bool:
     """Whether this is the first window after a hibernation. A later gap has another cause."""
-    resumed_at, reported = observed.cluster.resumed_at, observed.schedule.status.restore_windows or ()
+    resumed_at, reported = observed.cluster.resumed_at, observed.schedule.status.recovery_windows or ()
     if any(earlier.after_hibernation and earlier.start == window.start for earlier in reported):
         return True
     if resumed_at is None or abs(window.start - resumed_at) >= MAX_RESUME_DELAY:
@@ -137,7 +137,7 @@ def _grows_with(window: Window, span: Span) -> bool:
     return window.timeline == span.timeline and window.end >= from_milliseconds(span.until_ms).replace(microsecond=0)
 
 
-def _keep(observed: Observation, window: RestoreWindow) -> RestoreWindow | None:
+def _keep(observed: Observation, window: RecoveryWindow) -> RecoveryWindow | None:
     """Reduce a reported window to what is still certain, while no recorder has said what the store has.
 
     The operator created each backup, and would have closed the window then if the recorder had stopped.

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from rich.console import Group
 from rich.text import Text
 
-from etcd_operator.api.continuous import RestoreWindow
+from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import NEXT_SEGMENT_TIMEOUT
 from etcd_operator.core.continuous.segments import timeline_id_in
@@ -19,7 +19,7 @@ TIMELINE_COLUMNS = 60
 _AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)? ago")
 
 #: The windows by the name of their schedule, oldest first.
-Windows = Mapping[str, Sequence[RestoreWindow]]
+Windows = Mapping[str, Sequence[RecoveryWindow]]
 
 
 def parse_target(text: str, now: datetime) -> Target:
@@ -44,7 +44,7 @@ def windows_of(catalog: Catalog) -> Windows:
     bases = [Base.of(manifest) for manifest in catalog.bases]
     return {
         schedule: [
-            RestoreWindow(cluster_id=timeline_id_in(window.timeline), start=window.start, end=window.end)
+            RecoveryWindow(cluster_id=timeline_id_in(window.timeline), start=window.start, end=window.end)
             for window in windows
         ]
         for schedule, recording in catalog.recordings.items()
@@ -52,7 +52,7 @@ def windows_of(catalog: Catalog) -> Windows:
     }
 
 
-def windows_view(schedule: str, windows: Sequence[RestoreWindow], now: datetime) -> Group:
+def windows_view(schedule: str, windows: Sequence[RecoveryWindow], now: datetime) -> Group:
     """Draw the windows from the first one until now, and list them with the gaps between them."""
     rows: list[list[object]] = []
     for window, following in zip(windows, (*windows[1:], None), strict=True):
@@ -77,7 +77,7 @@ def windows_view(schedule: str, windows: Sequence[RestoreWindow], now: datetime)
     return Group(title, chart, table(("PERIOD", "FROM", "TO", "LENGTH", "TIMELINE ID"), rows))
 
 
-def _bar(windows: Sequence[RestoreWindow], now: datetime) -> Text:
+def _bar(windows: Sequence[RecoveryWindow], now: datetime) -> Text:
     """A column is solid only if all its time can be restored, so that even a short gap is visible."""
     start = windows[0].start
     bar = Text()

@@ -4,15 +4,15 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcd_operator.api.continuous import RestoreWindow
+from etcd_operator.api.continuous import RecoveryWindow
 from etcd_operator.core.continuous.windows import Target
 from kubectl_etcd import terminal
-from kubectl_etcd.model.restore_windows import parse_target, windows_view
+from kubectl_etcd.model.recovery_windows import parse_target, windows_view
 
 NOW = datetime(2026, 1, 31, 14, 0, tzinfo=UTC)
 WINDOWS = (
-    RestoreWindow(cluster_id="e1", start=NOW - timedelta(hours=5), end=NOW - timedelta(minutes=62, seconds=20)),
-    RestoreWindow(cluster_id="e1", start=NOW - timedelta(minutes=62)),
+    RecoveryWindow(cluster_id="e1", start=NOW - timedelta(hours=5), end=NOW - timedelta(minutes=62, seconds=20)),
+    RecoveryWindow(cluster_id="e1", start=NOW - timedelta(minutes=62)),
 )
 
 
