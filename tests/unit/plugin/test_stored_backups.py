@@ -40,7 +40,7 @@ def test_copy_without_a_backup_does_not_hide_the_latest_point() -> None:
     (fork,) = markers(forked("c1", 3000, "d1", 70))
     copy = (replace(fork, namespace="drill"), segments("d1", 9001, 9100, 70, 80, "drill"))
     review = review_catalog(catalog(*PRODUCTION, *copy), Query(), NOW)
-    assert "ns/a: The latest point is revision 3100 " in describe_latest(review, NOW)
+    assert describe_latest(review, NOW).startswith("The latest point is revision 3100 ")
 
 
 def test_each_backup_that_never_expires_has_a_reason() -> None:

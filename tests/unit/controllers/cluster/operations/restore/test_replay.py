@@ -74,7 +74,7 @@ def test_relay_and_its_clients_get_the_revision() -> None:
 def test_merge_is_a_stage_of_the_progress() -> None:
     pod = with_fetch_state(replay_in_progress(), "Pending", {"running": {}}).objects.other_pods["a-0-restore"]
     measured = measure_progress(stages_of(pod), pod, ProgressReport(phase="Merging", done=1, total=2))
-    assert str(measured) == "Merging the revisions into the base (58%)."
+    assert str(measured) == "Merging the revisions into the base backup (58%)."
 
 
 def test_replay_that_runs_out_of_memory_names_the_setting() -> None:
