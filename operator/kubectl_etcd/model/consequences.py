@@ -58,7 +58,7 @@ def of_acceptance(cluster: EtcdCluster, template: EtcdBackupSchedule | EtcdBacku
         f"Disaster recovery from {store_url(template.spec.store)} will use the current data "
         f"(timeline ID {cluster_timeline_id(cluster.status)}) without asking.",
         *(f"Backup {item.name} (keys: {item.keys}) can then expire." for item in held or ()),
-        "This cannot be undone, so do not continue if this cluster is a drill.",
+        "All earlier backups become subject to retention. This cannot be undone, so do not continue in a drill.",
     ]
 
 

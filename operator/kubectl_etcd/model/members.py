@@ -166,6 +166,7 @@ def client_pod(cluster: EtcdCluster, member: Pod, name: str) -> Manifest:
         "kind": "Pod",
         "metadata": {
             "name": name,
+            # The advice for admission policies exempts the pods that have a purpose.
             "labels": {**etcdctl_labels(cluster.metadata.name), PURPOSE_LABEL: "etcdctl"},
             "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": member.name, "uid": member.uid}],
         },

@@ -117,6 +117,8 @@ def _describe_cancellation(observed: Observation, status: EtcdMigrationStatus) -
         return
     if not may_be_fenced(status):
         yield "The source's fence is lifted." if attempt.lifted_at else "The source was not fenced."
+    elif status.phase == "Canceling":
+        yield "The source will then accept writes again."
     if status.phase == "Canceled" and observed.cluster is None and attempt.copy_started_at is not None:
         yield "Retained PVCs of the target may have a fenced copy. Delete them before you recreate the target."
     if status.phase == "Canceled":

@@ -213,5 +213,5 @@ def describe_consent(cluster: EtcdCluster) -> str:
     """Tell the user how to satisfy `is_other_data_accepted`."""
     return (
         f"To give up that data, annotate the EtcdCluster with {GIVE_UP_PREVIOUS_DATA}={cluster.metadata.uid}, and then"
-        " restart any API server of a kubeadm or manual target."
+        " restart the API servers of any kubeadm or manual binding."
     )

@@ -431,12 +431,13 @@ def _check_no_hidden_timeline(latest: _Latest) -> Failed | None:
 def _check_no_held_backups(latest: _Latest) -> Failed | None:
     if not (held := latest.find_held()):
         return None
+    choices = largest_first(held)
     return _refuse(
         ErrorCode.BACKUP_AMBIGUOUS,
         "The latest backup may lack the data of earlier ones.",
-        next(iter(held.values())),
+        held[choices[0]],
         "Choose one.",
-        _describe_within_limit([*largest_first(held), Candidate.of(latest.point)], latest.query),
+        _describe_within_limit([*choices, Candidate.of(latest.point)], latest.query),
         LATER_WRITES_ADVICE if latest.catalog.recording.spans else "",
     )
 

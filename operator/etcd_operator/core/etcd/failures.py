@@ -109,7 +109,7 @@ DATA_LOSS_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
     (
         "cannot fetch cluster info from peer urls",
         FailureKind.BOOTSTRAP_GUARD,
-        "the data directory is empty, and etcd cannot get the member list from a peer",
+        "the data directory is empty, so the member must be replaced",
     ),
     (
         "has already been bootstrapped",

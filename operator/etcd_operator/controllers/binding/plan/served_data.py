@@ -33,7 +33,8 @@ def check_same_data(observed: Observation, desired: EtcdClientConfig | None) -> 
     if cluster.status.bootstrap is None:
         cause = (
             f"{cluster_name(observed)} was created again, and starts only on its retained volumes or from a backup of"
-            " that data. Its status shows the progress."
+            f" that data. To follow or start its restore, run `kubectl etcd status -n {cluster.metadata.namespace}"
+            f" {cluster.metadata.name}`."
         )
         advice = describe_consent(cluster)
         if cluster.status.is_down_for_hibernation:  # Giving up the data would not end this wait.

@@ -554,7 +554,8 @@ def _diagnose_answer(
     """Return why the health check of a running member failed, or `None` if it passed."""
     report = answer.status
     if report and foreign:
-        message = f"Member {name} serves the data of another etcd cluster ({hex_id(report.cluster_id)})."
+        cause = f"Member {name} serves the data of another etcd cluster (ID {hex_id(report.cluster_id)})."
+        message = f"{cause} Check that its PVC is bound to the member's own volume."
         return problem or member_problem(Reason.FOREIGN_DATA, message)
     if report and list_entry and report.member_id != list_entry.id:
         return member_problem(Reason.CONFIGURATION_OUTDATED, f"Pod {name} still runs a member that was removed.")

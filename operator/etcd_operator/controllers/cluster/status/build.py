@@ -97,7 +97,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     if deletion and phase == "Ready":
         phase, ready = "Terminating", ConditionState("Ready", "False", deletion.reason, deletion.message)
     elif deletion:
-        ready = replace(ready, message=sentences(ready.message, deletion.message))
+        ready = replace(ready, message=sentences(deletion.message, ready.message))
     leader = members.leader
     voters = members.voter_count
     external = external_member_urls(observed, applied.client_scheme, [member.name for member in members.members])

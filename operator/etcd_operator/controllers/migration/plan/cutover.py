@@ -139,14 +139,14 @@ def describe_restore_failure(observed: Observation) -> str:
     if observed.has_rolled_back:
         return f"EtcdRestore {name} was rolled back."
     if progress and progress.phase == "Failed":
-        return f"The restore failed: {progress.error or progress.message}"
+        return f"The restore into the target failed: {progress.error or progress.message}"
     if observed.has_loaded_copy:
         return ""
     is_missing = restore is None and observed.status.phase != "Preparing"
     if is_missing or (restore and (restore.metadata.deletion_timestamp or restore.status.phase == "Skipped")):
         return f"EtcdRestore {name} was deleted."
     if restore and restore.status.phase == "Failed":
-        return f"The restore failed: {restore.status.message}"
+        return f"The restore into the target failed: {restore.status.message}"
     return _describe_lost_claim(observed)
 
 

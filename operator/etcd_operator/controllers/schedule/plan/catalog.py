@@ -22,7 +22,7 @@ from etcd_operator.core.catalog.selection import (
 )
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
 from etcd_operator.core.continuous.segments import timeline_id_in
-from etcd_operator.core.problem import list_names, sentences
+from etcd_operator.core.problem import sentences
 
 #: The time of a condition is rounded down, and a report takes time to arrive.
 LISTING_MARGIN = timedelta(seconds=5)
@@ -104,9 +104,9 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     command = f"`kubectl etcd accept -n {metadata.namespace} {cluster} --schedule {metadata.name}`"
     if pause.is_unconfirmed:
         return (
-            "Retention is paused, because the store does not show that the restored data has replaced timeline "
-            f"{list_names([head.cluster_id for head in pause.histories])}. If this cluster is production, run "
-            f"{command}. If it is a drill, give it its own prefix or path."
+            "Retention is paused, because this cluster was restored from a backup, and may be a drill. If it is "
+            f"production, run {command}, which lets the earlier backups expire. If it is a drill, give it its own "
+            "prefix or path."
         )
     acceptance = f"To keep the present data instead, and let earlier backups expire, run {command}."
     if pause.histories:

@@ -101,7 +101,8 @@ def _follow_pod(state: ClusterState, recovery: Recovery, pod: Pod) -> Plan:
         return Plan.of(Delete.of(pod, "The pod has completed its stage of the recovery.", is_silent=True))
     if isinstance(status := helper_status(pod), Succeeded):
         switched = _cluster_after_bump(state, recovery, Origin.of_result(status.result))
-        return record_applied_state(switched, f"Switching {recovery.member} to the data with the higher revision.")
+        reason = f"Restarting {recovery.member} with a raised revision, so that clients never see it decrease."
+        return record_applied_state(switched, reason)
     problem = diagnose_helper_pod(state, recovery.member, pod)
     if not problem:
         progress = state.observed.staging_progress.get(pod.name)

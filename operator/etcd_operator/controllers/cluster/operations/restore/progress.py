@@ -284,9 +284,7 @@ def _progress_after_cutover(state: ClusterState, restored: LastRestore) -> Resto
             result = _build_progress(state, restored.id, "Completed", message)
         case "Completed":
             fence = (
-                "The cluster rejects writes until the migration's fence, an etcd alarm, is disarmed."
-                if migration_fences(state)
-                else None
+                "The migration will allow writes when it has verified the copy." if migration_fences(state) else None
             )
             keys = "" if restored.keys is None else f" ({count_of(restored.keys, 'key')})"
             message = sentences(f"All members have the restored data{keys}.", fence, _describe_second_outage(state))
