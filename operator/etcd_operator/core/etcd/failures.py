@@ -109,7 +109,7 @@ DATA_LOSS_PATTERNS: tuple[tuple[str, FailureKind, str], ...] = (
     (
         "cannot fetch cluster info from peer urls",
         FailureKind.BOOTSTRAP_GUARD,
-        "the data directory is empty, so the member must be replaced",
+        "the data directory is empty",
     ),
     (
         "has already been bootstrapped",
