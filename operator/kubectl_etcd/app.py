@@ -106,25 +106,6 @@ def _data_options(
     )
 
 
-def _check_file_flags(
-    file: Path | None, sha256: str | None, allow_missing_checksum: bool, storage_class: str | None, size: str | None
-) -> None:
-    """Check the flags that apply only to `restore --from-file`."""
-    from etcd_operator.api.units import Quantity
-
-    if not file and (sha256 is not None or allow_missing_checksum):
-        raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
-    if not file and (storage_class is not None or size is not None):
-        raise BadParameter("--storage-class and --storage-size require --from-file.")
-    if size is not None:
-        try:
-            Quantity(size)
-        except ValueError:
-            raise BadParameter("--storage-size must be a quantity, such as 20Gi.") from None
-    if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
-        raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
-
-
 @app.callback()
 def configure(
     ctx: Context,
@@ -409,7 +390,16 @@ def restore(
     if rollback and identity_secret:
         raise BadParameter("--identity-secret does not apply to --rollback.")
     data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
-    _check_file_flags(file, sha256, allow_missing_checksum, storage_class, storage_size)
+    if not file and (sha256 is not None or allow_missing_checksum):
+        raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
+    if not file and (storage_class is not None or storage_size is not None):
+        raise BadParameter("--storage-class and --storage-size require --from-file.")
+    try:
+        claim_size = None if storage_size is None else Quantity(storage_size)
+    except ValueError:
+        raise BadParameter("--storage-size must be a quantity, such as 20Gi.") from None
+    if sha256 is not None and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
+        raise BadParameter("--sha256 must have 64 hexadecimal digits, as sha256sum prints them.")
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output, yes)
     if rollback:
         roll_back(
@@ -439,7 +429,7 @@ def restore(
             safety_snapshot=safety_snapshot,
             identity_secret=identity_secret,
             storage_class=storage_class,
-            storage_size=None if storage_size is None else Quantity(storage_size),
+            storage_size=claim_size,
         )
     else:
         restore_data(

@@ -20,7 +20,6 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import DataOptions
 from kubectl_etcd.model.backups import choose_decryption
 from kubectl_etcd.model.sources import (
-    Inventory,
     Place,
     bootstrap_place,
     choose_point_decryption,
@@ -73,8 +72,9 @@ def choose_source(
         source = Source(backup_ref=LocalObjectReference(name=flags.backup))
         return Choice(source=source, decryption=choose_decryption(backup, flags.identity_secret), data=backup)
 
-    if is_default_place:
-        _check_not_a_schedule(inventory, flags.backup)
+    is_schedule = any(schedule.metadata.name == flags.backup for schedule in inventory.schedules)
+    if is_default_place and is_schedule and not inventory.find_backup(flags.backup):
+        raise CommandError(f"--from takes a backup, but {flags.backup} is a schedule. Use --schedule {flags.backup}.")
     place = place or default_place(inventory, name, flags.backup)
     source = place.source(flags.backup, target)
     command = restore_command(kubectl.scope(inventory.namespace), name, flags.identity_secret, replaced_prefix)
@@ -92,7 +92,9 @@ def choose_source(
         raise CommandError(sentences(str(error), *describe_other_stores(None))) from None
     later = describe_other_stores(point)
     if later and is_default_place:
-        raise _later_data_error(place, query, later)
+        # The user has not chosen the store, so the command must not discard the later data of another.
+        advice = f"To ignore it, run `{query.command} --latest`." if place.flags else "To ignore it, pass --from."
+        raise CommandError(sentences("Another store has later data of the cluster.", *later, advice))
     notes += [f"Warning: Another store has later data. {text}" for text in later]
     if compares_stores and not later:
         notes += describe_unread_stores(inventory, place, query.cluster, kubectl.scope(inventory.namespace))
@@ -100,18 +102,6 @@ def choose_source(
         notes.append(f"Warning: The schedule belongs to another EtcdCluster, {query.cluster.key}.")
     decryption = choose_point_decryption(place, point, flags.identity_secret)
     return Choice(source=source, decryption=decryption, data=point, notes=tuple(notes))
-
-
-def _check_not_a_schedule(inventory: Inventory, backup: str | None) -> None:
-    is_schedule = any(schedule.metadata.name == backup for schedule in inventory.schedules)
-    if is_schedule and not inventory.find_backup(backup):
-        raise CommandError(f"--from takes a backup, but {backup} is a schedule. Use --schedule {backup}.")
-
-
-def _later_data_error(place: Place, query: Query, later: list[str]) -> CommandError:
-    """The user has not chosen the store, so the command must not discard the later data of another."""
-    advice = f"To ignore it, run `{query.command} --latest`." if place.flags else "To ignore it, pass --from."
-    return CommandError(sentences("Another store has later data of the cluster.", *later, advice))
 
 
 def _preview(kubectl: Kubectl, cluster: EtcdCluster, place: Place, query: Query) -> tuple[Point | None, list[str]]:

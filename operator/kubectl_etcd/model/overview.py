@@ -126,18 +126,42 @@ def active_restores(overview: Overview) -> list[EtcdRestore]:
 def next_steps(overview: Overview) -> list[NextStep]:
     """Return the commands to run next. Commands that only read come before commands that can lose data."""
     cluster = overview.cluster
+    name = cluster.metadata.name
     reasons = {condition.reason for condition in cluster.status.conditions}
-    steps = [
-        *_operator_steps(overview, reasons),
-        *_operation_steps(overview),
-        *_availability_steps(overview, reasons),
-        *_alarm_steps(overview, reasons),
-        *_request_steps(cluster.metadata.name, reasons),
-    ]
+    steps = []
+    if stale_reasons(overview):
+        steps.append(("Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"))
+    if cluster.spec.paused:
+        steps.append(("Let the operator make changes again", f"etcd resume {name}"))
+    if is_hibernated(cluster):
+        steps.append(("Start the cluster again", f"etcd resume {name}"))
+    elif Reason.HIBERNATION_BLOCKED in reasons:
+        steps.append(("Withdraw the request to hibernate", f"etcd resume {name}"))
+    unfinished = [entry.metadata.name for entry in overview.migrations or () if entry.status.phase != "Completed"]
+    steps += [("Inspect the migration", f"etcd migrate status {migration}") for migration in unfinished]
+    restores = [entry.metadata.name for entry in active_restores(overview)]
+    steps += [("Inspect the restore", f"describe etcdrestore {restore}") for restore in restores]
+    steps += _availability_steps(overview, reasons)
+    if alarms(overview):
+        steps.append(("List all active alarms", f"etcd ctl {name} -- alarm list"))
+    if reasons & {Reason.NO_SPACE_ALARM, Reason.QUOTA_NEARLY_FULL}:
+        steps.append(("Find what takes the space", f"etcd usage {name}"))
+        steps.append(("Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"))
+    if reasons.intersection(_SPEC_REASONS):
+        steps.append(("Correct the spec", f"edit etcdcluster {name}"))
+    if Reason.IN_USE in reasons:
+        steps.append(("List the bindings that the deletion waits for", "get apiserverbindings -A"))
+    if Reason.DOWNGRADE_REJECTED in reasons:
+        steps.append(("Keep the running version", f"etcd downgrade {name} --cancel"))
     if not steps and cluster.status.phase != "Ready":
-        steps.append(("Read the conditions and events", f"describe etcdcluster {cluster.metadata.name}"))
+        steps.append(("Read the conditions and events", f"describe etcdcluster {name}"))
     steps += _rollout_steps(cluster, reasons)
-    steps += _warning_steps(overview, reasons)
+    if Reason.ROOT_CERTIFICATE_SHARED in reasons:
+        steps.append(("Replace the client CA", _client_rotation_command(cluster)))
+    elif find_condition(cluster.status.conditions, "SpecWarning"):
+        steps.append(("Review the settings in the warning", f"edit etcdcluster {name}"))
+    if backup := failed_backup(overview):
+        steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
     return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
 
 
@@ -147,28 +171,6 @@ def _blocked_bootstrap_steps(cluster: EtcdCluster) -> list[tuple[str, str]]:
     offers = re.findall(rf"kubectl etcd restore -n \S+ {re.escape(name)} ([\w .-]+)", cluster.status.message or "")
     steps = [("Start the cluster with this data", f"etcd restore {name} {flags}") for flags in dict.fromkeys(offers)]
     return steps or [("Correct spec.bootstrap, unless the message names another cause", f"edit etcdcluster {name}")]
-
-
-def _operator_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
-    """Yield the steps for a cluster that the operator does not act on."""
-    cluster = overview.cluster
-    resume = f"etcd resume {cluster.metadata.name}"
-    if stale_reasons(overview):
-        yield "Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"
-    if cluster.spec.paused:
-        yield "Let the operator make changes again", resume
-    if is_hibernated(cluster):
-        yield "Start the cluster again", resume
-    elif Reason.HIBERNATION_BLOCKED in reasons:
-        yield "Withdraw the request to hibernate", resume
-
-
-def _operation_steps(overview: Overview) -> Iterator[tuple[str, str]]:
-    for migration in overview.migrations or ():
-        if migration.status.phase != "Completed":
-            yield "Inspect the migration", f"etcd migrate status {migration.metadata.name}"
-    for restore in active_restores(overview):
-        yield "Inspect the restore", f"describe etcdrestore {restore.metadata.name}"
 
 
 def _availability_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
@@ -185,35 +187,6 @@ def _availability_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple
         yield "Find the migration that copies from this cluster", "get etcdmigrations -A"
     if status.phase == "QuorumLost":
         yield from _quorum_loss_steps(overview)
-
-
-def _alarm_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
-    name = overview.cluster.metadata.name
-    if alarms(overview):
-        yield "List all active alarms", f"etcd ctl {name} -- alarm list"
-    if reasons & {Reason.NO_SPACE_ALARM, Reason.QUOTA_NEARLY_FULL}:
-        yield "Find what takes the space", f"etcd usage {name}"
-        yield "Increase spec.options.quotaBackendBytes", f"edit etcdcluster {name}"
-
-
-def _request_steps(name: str, reasons: set[str]) -> Iterator[tuple[str, str]]:
-    """Yield the steps for a spec change or a deletion that the operator cannot carry out."""
-    if reasons.intersection(_SPEC_REASONS):
-        yield "Correct the spec", f"edit etcdcluster {name}"
-    if Reason.IN_USE in reasons:
-        yield "List the bindings that the deletion waits for", "get apiserverbindings -A"
-    if Reason.DOWNGRADE_REJECTED in reasons:
-        yield "Keep the running version", f"etcd downgrade {name} --cancel"
-
-
-def _warning_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
-    cluster = overview.cluster
-    if Reason.ROOT_CERTIFICATE_SHARED in reasons:
-        yield "Replace the client CA", _client_rotation_command(cluster)
-    elif find_condition(cluster.status.conditions, "SpecWarning"):
-        yield "Review the settings in the warning", f"edit etcdcluster {cluster.metadata.name}"
-    if backup := failed_backup(overview):
-        yield "Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"
 
 
 def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:

@@ -66,23 +66,19 @@ def probe_etcd(target: StorageConfig, current: StorageConfig | None) -> Prefligh
 
 async def _probe_etcd(target: StorageConfig, current: StorageConfig | None) -> PreflightProbe:
     async with EtcdClient() as etcd:
-        probe = await _probe_target(etcd, target)
-        if current is None or len(probe.target_errors) == len(target.servers):
+        (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), check_read_access(etcd, target))
+        errors = id_errors | {server: problem for server, problem in read_errors.items() if problem}
+        probe = PreflightProbe(target_errors=errors, target_ids=ids)
+        if current is None or len(errors) == len(target.servers):
             return probe
         current_ids, current_errors = await cluster_ids(etcd, current)
         probe = replace(probe, current_ids=current_ids, current_errors=current_errors)
-        if probe.target_errors or not current_ids or probe.is_same_keyspace(current, target):
+        if errors or not current_ids or probe.is_same_keyspace(current, target):
             return probe
         comparison = await compare_keyspaces(
             etcd, current=current, desired=target, timeout_seconds=COMPARISON_TIMEOUT_SECONDS
         )
         return replace(probe, comparison=comparison)
-
-
-async def _probe_target(etcd: EtcdClient, target: StorageConfig) -> PreflightProbe:
-    (ids, id_errors), read_errors = await asyncio.gather(cluster_ids(etcd, target), check_read_access(etcd, target))
-    errors = id_errors | {server: problem for server, problem in read_errors.items() if problem}
-    return PreflightProbe(target_errors=errors, target_ids=ids)
 
 
 def check_switch(

@@ -143,7 +143,11 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
     """Report a complete backup. `test_restore_error` explains why a requested test restore could not run."""
     details = _backup_details(observed)
     reason = BackupReason.SAVED
-    parts = [_describe_origin(observed, details), _VERIFICATION_MESSAGES[details["verified"]]]
+    if observed.is_adopted:
+        origin = f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
+    else:
+        origin = f"Saved revision {details['revision']} from member {details['member']}."
+    parts = [origin, _VERIFICATION_MESSAGES[details["verified"]]]
     if details["encrypted"]:
         parts.append("The backup is encrypted.")
     if details["locked_until"]:
@@ -161,12 +165,6 @@ def _report_completion(observed: Observation, *, test_restore_error: str = "") -
         consent = f"{OWNS_STORED_BACKUP}={observed.backup.metadata.uid}"
         parts.append(f"The deletionPolicy Delete applies only with the annotation {consent}.")
     return BackupReport("Completed", reason, sentences(*parts))
-
-
-def _describe_origin(observed: Observation, details: Mapping[str, Any]) -> str:
-    if observed.is_adopted:
-        return f"Found an existing backup with this name from {details['started_at']:%Y-%m-%d %H:%M} UTC."
-    return f"Saved revision {details['revision']} from member {details['member']}."
 
 
 def _describe_acceptance(observed: Observation, details: Mapping[str, Any]) -> str:

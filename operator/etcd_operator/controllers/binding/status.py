@@ -87,12 +87,18 @@ def _evaluate(
         message = "Configure the API server with status.arguments and the files of the Secret in status.secretName."
         return _Report("Manual", "Unknown", Reason.MANUAL, message)
     if observed.leases.overdue:
-        return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, _describe_overdue_leases(observed))
+        message = (
+            f"Pod {min(observed.leases.overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
+            f" {cluster_name(observed)}, so it may use another etcd. Check that its image passes the arguments to"
+            " kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
+        )
+        return _Report("Degraded", "False", Reason.LEASE_NOT_RENEWED, message)
     progress = _describe_instances(observed, instances)
     if any(instance.bound and not instance.ready for instance in instances) and (outage := _describe_outage(observed)):
         return _Report("Degraded", "False", Reason.CLUSTER_NOT_READY, sentences(progress, outage))
-    if _are_all_bound(observed, instances) and _is_settled(observed, desired, pending=pending):
-        _, total = _count_instances(observed, instances)
+    ready, total = _count_instances(observed, instances)
+    are_all_bound = ready == total and all(instance.bound and instance.verified for instance in instances)
+    if are_all_bound and _is_settled(observed, desired, pending=pending):
         if total == 0:
             progress = f"The API server is scaled to 0. It will use {_clusters(observed)} when it starts."
         return _Report("Bound", "True", Reason.BOUND, sentences(progress, note, describe_disagreement(observed)))
@@ -113,11 +119,6 @@ def _bound_despite(problem: Problem, observed: Observation, instances: tuple[Ins
     return "True" if ready == total > 0 and is_verified else "False"
 
 
-def _are_all_bound(observed: Observation, instances: tuple[InstanceStatus, ...]) -> bool:
-    ready, total = _count_instances(observed, instances)
-    return ready == total and all(instance.bound and instance.verified for instance in instances)
-
-
 def _is_settled(observed: Observation, desired: EtcdClientConfig | None, *, pending: bool) -> bool:
     return (not pending or _stays_bound(observed, desired)) and not _may_write_to_previous_etcd(observed)
 
@@ -130,14 +131,6 @@ def _describe_instances(observed: Observation, instances: tuple[InstanceStatus, 
     ready, total = _count_instances(observed, instances)
     state = "is ready and uses" if ready == 1 else "are ready and use"
     return f"{ready} of {count_of(total, 'instance')} {state} {_clusters(observed)}."
-
-
-def _describe_overdue_leases(observed: Observation) -> str:
-    return (
-        f"Pod {min(observed.leases.overdue)} is ready, but renews no lease under {observed.binding.spec.prefix} in"
-        f" {cluster_name(observed)}, so it may use another etcd. Check that its image passes the arguments to"
-        " kube-apiserver unchanged, and that the feature gate APIServerIdentity is on."
-    )
 
 
 def _describe_outage(observed: Observation) -> str:
@@ -459,14 +452,6 @@ def _count_instances(observed: Observation, pods: tuple[InstanceStatus, ...]) ->
 
 def _rollout_detail(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
     """Say what the binding waits for, or return "" if that is unknown."""
-    detail = _describe_bound_pods(observed, instances) or _describe_outdated_pods(observed, instances)
-    if not detail and _may_write_to_previous_etcd(observed):
-        return "Waiting for the pods that use the previous etcd to stop. If this lasts, check their nodes."
-    return detail
-
-
-def _describe_bound_pods(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
-    """Describe the first pod that has the new arguments, but is not ready or not verified."""
     for instance in instances:
         if instance.bound and not instance.ready:
             pod = next(pod for pod in observed.pods if pod.name == instance.name)
@@ -476,10 +461,6 @@ def _describe_bound_pods(observed: Observation, instances: tuple[InstanceStatus,
             error = observed.leases.error
             cause = f" Cannot read the leases ({error}). Check that the operator can reach etcd." if error else ""
             return f"Waiting for pod {instance.name} to renew its lease in etcd.{cause}"
-    return ""
-
-
-def _describe_outdated_pods(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:
     outdated = [instance for instance in instances if not instance.bound]
     # Unless its policy is Parallel, a StatefulSet replaces no pod until all are ready (k8s.io/kubernetes,
     # pkg/controller/statefulset/stateful_set_control.go). An API server without its etcd never becomes ready.
@@ -488,7 +469,10 @@ def _describe_outdated_pods(observed: Observation, instances: tuple[InstanceStat
     if stuck and is_ordered and observed.binding.spec.target.stateful_set:
         return f"The StatefulSet replaces no pod until all are ready. Delete these outdated pods: {stuck}."
     names = ", ".join(instance.name for instance in outdated)
-    return sentences(names and f"Outdated pods: {names}.", _rollout_advice(observed, instances))
+    detail = sentences(names and f"Outdated pods: {names}.", _rollout_advice(observed, instances))
+    if not detail and _may_write_to_previous_etcd(observed):
+        return "Waiting for the pods that use the previous etcd to stop. If this lasts, check their nodes."
+    return detail
 
 
 def _rollout_advice(observed: Observation, instances: tuple[InstanceStatus, ...]) -> str:

@@ -105,6 +105,11 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         limits=_transaction_limits(cluster.spec.options.extra),
         confirmed=confirmed,
     )
+    download = replay_stages(STORE_CONTAINER) if source.location.revision else (_DOWNLOAD_STAGE,)
+    if confirmed:
+        stages = (*download, *_READ_STAGES, _WRITE_STAGE)
+    else:  # The user sees a preview as one activity.
+        stages = tuple(replace(stage, activity=PREVIEW_ACTIVITY) for stage in (*download, *_READ_STAGES))
     pod = KeyRestorePod(
         name=writer_pod_name(restore) if confirmed else preview_pod_name(restore),
         store=source.location.store,
@@ -112,21 +117,13 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         settings=helper_settings(cluster.spec),
         network=cluster.spec.network,
         deadline_seconds=int(lifetime_of(spec.expires_after, source).total_seconds()),
-        stages=_stages(source, is_preview=confirmed is None),
+        stages=stages,
         revision=source.location.revision,
         cluster=cluster.metadata.name,
         restore=task,
         identity=spec.decryption.identity_ref.name if spec.decryption else None,
     )
     return StoreRun(owner=restore, task=pod)
-
-
-def _stages(source: RestoreSource, *, is_preview: bool) -> tuple[Stage, ...]:
-    """The user sees a preview as one activity."""
-    download = replay_stages(STORE_CONTAINER) if source.location.revision else (_DOWNLOAD_STAGE,)
-    if is_preview:
-        return tuple(replace(stage, activity=PREVIEW_ACTIVITY) for stage in (*download, *_READ_STAGES))
-    return (*download, *_READ_STAGES, _WRITE_STAGE)
 
 
 def _transaction_limits(extra: dict[str, Any]) -> TransactionLimits:

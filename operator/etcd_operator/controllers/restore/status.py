@@ -81,9 +81,16 @@ def _report_progress(observed: Observation) -> _Report:
     if phase not in FINISHED_RESTORE_PHASES and (failure := _cluster_failure(observed)):
         return _Report(phase, phase, failure, is_blocked=True)
     if progress is None:
-        return _Report(phase, phase, _describe_waiting(observed), is_blocked=False)
+        cluster = observed.cluster
+        obstacle = cluster.status.message if cluster and not cluster.status.is_settled else None
+        message = sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
+        return _Report(phase, phase, message, is_blocked=False)
+    requested, source = observed.restore.spec.from_, observed.restore.status.source
+    recovery_point = ""
+    if phase == "Completed" and source and (requested.time or requested.revision):
+        recovery_point = f"Restored revision {source.revision}, as of {timestamp(source.time)}."
     message = sentences(
-        _describe_recovery_point(observed) if phase == "Completed" else "",
+        recovery_point,
         progress.message,
         _advise(observed, progress),
         progress.warning if phase in FINISHED_RESTORE_PHASES else "",
@@ -127,24 +134,16 @@ def _cluster_failure(observed: Observation) -> str:
     return f"EtcdCluster {observed.cluster_name} is blocked: {ready.message}"
 
 
-def _describe_waiting(observed: Observation) -> str:
-    cluster = observed.cluster
-    obstacle = cluster.status.message if cluster and not cluster.status.is_settled else None
-    return sentences(f"Waiting for EtcdCluster {observed.cluster_name} to process the request.", obstacle)
-
-
-def _describe_recovery_point(observed: Observation) -> str:
-    """Name the point that a point-in-time recovery has reached. Return "" for any other restore."""
-    requested, source = observed.restore.spec.from_, observed.restore.status.source
-    if source is None or not (requested.time or requested.revision):
-        return ""
-    return f"Restored revision {source.revision}, as of {timestamp(source.time)}."
-
-
 def _advise(observed: Observation, progress: RestoreProgress) -> str:
     """Return what the user can do next, or "" if the restore only needs time."""
     if progress.phase == "Failed":
-        return _advise_after_failure(observed, progress)
+        if earlier := _earlier_snapshot(observed):
+            return f"To get the previous data back, restore EtcdBackup {earlier}."
+        if observed.restore.is_for_migration or progress.reason == RESTORE_ABANDONED:
+            return ""
+        if observed.restore.spec.from_.store and not progress.cluster_id:
+            return "To try again, create an EtcdRestore with a different name."
+        return ""
     if progress.error:
         cause = "" if progress.error in sentences(progress.message) else f"The restore is blocked: {progress.error}"
         return sentences(cause, "The restore continues when the cause is fixed.")
@@ -156,16 +155,6 @@ def _advise(observed: Observation, progress: RestoreProgress) -> str:
             f"The previous data is in EtcdBackup {snapshot}." if snapshot else "",
             f"To roll back, create an EtcdRestore with from.beforeRestore: {observed.restore.metadata.name}.",
         )
-    return ""
-
-
-def _advise_after_failure(observed: Observation, progress: RestoreProgress) -> str:
-    if earlier := _earlier_snapshot(observed):
-        return f"To get the previous data back, restore EtcdBackup {earlier}."
-    if observed.restore.is_for_migration or progress.reason == RESTORE_ABANDONED:
-        return ""
-    if observed.restore.spec.from_.store and not progress.cluster_id:
-        return "To try again, create an EtcdRestore with a different name."
     return ""
 
 

@@ -530,30 +530,22 @@ def _describe_unusable(catalog: Catalog) -> str:
 def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
     """Return the newest restorable point of the first ancestor that has one."""
     for ancestor in ancestry:
-        if bases := _usable_bases(catalog, ancestor):
-            return _last_point_from(catalog, ancestor, bases)
-        if point := _last_point_without_base(catalog, ancestor):
-            return point
+        bases = _restorable(filter(ancestor.includes, catalog.bases))
+        if not bases:
+            if point := _last_point_without_base(catalog, ancestor):
+                return point
+            continue
+        if ancestor.revision:  # If the revision has decreased, an earlier base backup can come closer to the fork.
+            bases.sort(key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
+        elif find_rolled_back(list(map(stored_contents, bases))):
+            bases = bases[-1:]  # A replay from an earlier base backup could follow the writes that etcd has lost.
+        revision = ancestor.limit(catalog.reach(bases[-1]))
+        if revision == bases[-1].revision:
+            regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
+            return _point_at(catalog, (regular or bases)[-1], revision)
+        suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
+        return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
     return None
-
-
-def _usable_bases(catalog: Catalog, ancestor: Ancestor) -> list[BackupManifest]:
-    """Return the base backups of the ancestor's timeline. The last one leads to the newest point."""
-    bases = _restorable(filter(ancestor.includes, catalog.bases))
-    if ancestor.revision:  # If the revision has decreased, an earlier base backup can come closer to the fork.
-        return sorted(bases, key=lambda base: (ancestor.limit(catalog.reach(base)), base.revision))
-    if find_rolled_back(list(map(stored_contents, bases))):
-        return bases[-1:]  # A replay from an earlier base backup could follow the writes that etcd has lost.
-    return bases
-
-
-def _last_point_from(catalog: Catalog, ancestor: Ancestor, bases: Sequence[BackupManifest]) -> Point:
-    revision = ancestor.limit(catalog.reach(bases[-1]))
-    if revision == bases[-1].revision:
-        regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
-        return _point_at(catalog, (regular or bases)[-1], revision)
-    suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
-    return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
 
 
 def _last_point_without_base(catalog: Catalog, ancestor: Ancestor) -> Point | None:

@@ -545,13 +545,6 @@ def _diagnose_health(
         return problem or member_problem(Reason.POD_STARTING, message)
     if answer is None:
         return problem or member_problem(Reason.HEALTH_CHECK_FAILED, f"The operator could not query member {name}.")
-    return _diagnose_answer(name, answer, foreign=foreign, list_entry=list_entry, problem=problem)
-
-
-def _diagnose_answer(
-    name: str, answer: MemberProbe, *, foreign: bool, list_entry: Member | None, problem: Problem | None
-) -> Problem | None:
-    """Return why the health check of a running member failed, or `None` if it passed."""
     report = answer.status
     if report and foreign:
         cause = f"Member {name} serves the data of another etcd cluster (ID {hex_id(report.cluster_id)})."

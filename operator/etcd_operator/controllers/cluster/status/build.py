@@ -90,8 +90,11 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     warning = spec_warning_condition(state)
     deletion = deletion_condition(state.observed)
     operator_rollout, up_to_date = evaluate_operator_rollout(state, reports, turn, phase, progressing, degraded)
-    if phase == "Ready":
-        ready = _with_reminders(ready, warning, up_to_date if operator_rollout else None)
+    if warning and phase == "Ready":
+        ready = replace(ready, message=f"The cluster is healthy. Warning: {warning.message}")
+    if operator_rollout and phase == "Ready":
+        note = f"Its pods have not restarted for the operator upgrade yet ({up_to_date.reason})."
+        ready = replace(ready, message=sentences(ready.message, note))
     if (waiting := reports.first(ReportKind.WAITING)) and waiting.message not in ready.message:
         ready = replace(ready, message=sentences(ready.message, waiting.message))
     if deletion and phase == "Ready":
@@ -142,16 +145,6 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
     )
     fields = {name: value for operation in OPERATIONS for name, value in operation.status_fields(state).items()}
     return _keep_blocked_fields(state, new_status.model_copy(update=fields))
-
-
-def _with_reminders(
-    ready: ConditionState, warning: ConditionState | None, rollout: ConditionState | None
-) -> ConditionState:
-    """Add the spec warning and the pending rollout to the message of a ready cluster."""
-    message = f"The cluster is healthy. Warning: {warning.message}" if warning else ready.message
-    if rollout:
-        message = sentences(message, f"Its pods have not restarted for the operator upgrade yet ({rollout.reason}).")
-    return replace(ready, message=message)
 
 
 def _evaluate_conditions(state: ClusterState, reports: Reports, outcome: Outcome) -> tuple[ConditionState, ...]:

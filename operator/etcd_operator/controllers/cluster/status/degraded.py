@@ -99,10 +99,6 @@ def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem |
         return _not_degraded(Reason.RESTORING)
     if is_starting(state) and not first_member_problem(state):
         return _not_degraded(Reason.STARTING)
-    return _while_serving(state, reports, rejection)
-
-
-def _while_serving(state: ClusterState, reports: Reports, rejection: Problem | None) -> ConditionState:
     if report := reports.first(ReportKind.URGENT) or reports.first(ReportKind.WRITES_REJECTED):
         return _degraded(report.reason, report.message)
     members = state.membership

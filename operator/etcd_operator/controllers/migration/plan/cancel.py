@@ -8,7 +8,6 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcd_operator.api.cluster.restore import RestoreRequest
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import Finding
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.migration.plan.findings import (
@@ -69,7 +68,9 @@ def plan_canceling(observed: Observation) -> Plan:
     """Let the source accept writes again, and leave the target empty and without a fence."""
     unreadable = find_unreadable_object(observed)
     if observed.status.opened_at:
-        return _finish_with_open_target(observed, unreadable)
+        steps = (*delete_pods(observed), *_delete_restore(observed.restore))  # This withdraws a pending rollback.
+        steps += (*delete_record(observed), *delete_object("Secret", observed.replacement_secret))
+        return Plan(steps=steps, problem=unreadable) if steps or unreadable else _finish(observed)
     if observed.is_copy_open:
         return _keep_open_target(observed)
     source = _lift_source(observed)
@@ -78,12 +79,6 @@ def plan_canceling(observed: Observation) -> Plan:
     if unreadable:  # While an object is unreadable, the only safe action is to lift the source's fence.
         return replace(source, problem=source.problem or unreadable) if source else Plan(problem=unreadable)
     return _combine(observed, source, _reset_target(observed))
-
-
-def _finish_with_open_target(observed: Observation, unreadable: Problem | None) -> Plan:
-    steps = (*delete_pods(observed), *_delete_restore(observed.restore))  # This withdraws a pending rollback.
-    steps += (*delete_record(observed), *delete_object("Secret", observed.replacement_secret))
-    return Plan(steps=steps, problem=unreadable) if steps or unreadable else _finish(observed)
 
 
 def _combine(observed: Observation, source: Plan | None, target: Plan | None) -> Plan:
@@ -271,13 +266,9 @@ def _reset_target(observed: Observation) -> Plan | None:
     is_requested = request is not None and observed.is_own_request(request.id)
     if is_requested or (progress and progress.phase in ("Staging", "Stopping", "Starting")):
         return waiting_for_members
-    if observed.target is None and waiting_for_members.problem:
-        return waiting_for_members
-    return _disarm_empty_target(observed, cluster, waiting)
-
-
-def _disarm_empty_target(observed: Observation, cluster: EtcdCluster, waiting: Plan) -> Plan | None:
     if observed.target is None:
+        if waiting_for_members.problem:
+            return waiting_for_members
         # Members that were stopping for the restore need a moment to start again.
         degraded = find_condition(cluster.status.conditions, "Degraded")
         if degraded is not None and degraded.status == "True":

@@ -69,11 +69,7 @@ def sync_access_control(state: ClusterState) -> Plan | None:
         if has_outdated_login(state):
             return None  # Without authentication, that endpoint would grant everything.
         return _send(state, changes) if changes else _stop(state, store)
-    return _sync_users(state, store, record, changes)
-
-
-def _sync_users(state: ClusterState, store: AuthStore, record: AccessRecord, changes: list[AuthChange]) -> Plan | None:
-    """Record the intended clients and any restart that the changes require, send the changes, and record the result."""
+    # Record the intended clients and any restart that the changes require, send the changes, and record the result.
     clients = {user.name for user in access_control.wanted_users(state, store) if user.identity is None}
     # Someone may have deleted the user of a removed client by hand, which leaves its watches open too.
     ends_reads = any(change.ends_reads for change in changes) or not clients.issuperset(record.clients)
@@ -91,7 +87,7 @@ def _sync_users(state: ClusterState, store: AuthStore, record: AccessRecord, cha
     if changes:
         return _send(state, changes)
     updated = _with_restart_progress(
-        state, replace(record, cluster_id=state.applied.cluster_id, clients=tuple(sorted(clients)))
+        state, replace(record, cluster_id=applied.cluster_id, clients=tuple(sorted(clients)))
     )
     return _record(state, updated, _UPDATING_USERS, is_silent=True) if updated != record else None
 

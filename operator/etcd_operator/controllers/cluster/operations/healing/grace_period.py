@@ -23,7 +23,7 @@ from etcd_operator.controllers.cluster.operations.rollout.restart import is_unre
 from etcd_operator.controllers.cluster.state.applied.quota import largest_database_bytes
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.diagnosis import has_been_ready, has_only_unready_sidecars
-from etcd_operator.controllers.cluster.state.members import MemberDefragmentation, MemberState
+from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.core.etcd.durations import time_for_data
 
 #: How many times the timer is saved during `replaceAfter`, and the minimum interval between those writes.
@@ -161,7 +161,9 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     if state.membership.fences:
         return None  # A fence makes every pod unready, so unreadiness proves no failure.
     if member.defragmentation and not member.healthy:
-        return _remediate_defragmentation(state, member.defragmentation)
+        if state.observed.at - member.defragmentation.started_at < DEFRAGMENTATION_TIME_LIMIT:
+            return None
+        return Remediation.REPLACE if state.applied.in_memory else Remediation.RESTART
     if _is_expected_to_be_down(state, member):
         return None
     if is_unready_after_update(state, member) and not state.applied.in_memory:
@@ -176,12 +178,6 @@ def choose_remediation(state: ClusterState, member: MemberState) -> Remediation 
     if _replacement_could_join(state):
         return Remediation.REPLACE
     return None
-
-
-def _remediate_defragmentation(state: ClusterState, defragmentation: MemberDefragmentation) -> Remediation | None:
-    if state.observed.at - defragmentation.started_at < DEFRAGMENTATION_TIME_LIMIT:
-        return None
-    return Remediation.REPLACE if state.applied.in_memory else Remediation.RESTART
 
 
 def _is_expected_to_be_down(state: ClusterState, member: MemberState) -> bool:

@@ -182,10 +182,19 @@ def _progress_without_backup(state: ClusterState) -> RestoreProgress:
 
 def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
     applied, request = state.applied, requested_restore(state)
+    restored = applied.restored
     if request is None:
-        return _progress_without_request(state)
+        if applied.awaits_backup:
+            return _progress_without_backup(state)
+        if is_bootstrap_backup_skipped(state):
+            return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
+        return _progress_after_cutover(state, restored) if restored else None
     if request.id in applied.restore_history:
-        return _progress_of_past_request(state, request)
+        if restored and restored.id == request.id:
+            return _progress_after_cutover(state, restored)
+        message = "This request was completed earlier and is not repeated."
+        done = _build_progress(state, request.id, "Completed", message)
+        return done.model_copy(update={"rollback": bool(request.before_restore) or None})
     if ended := consent_problem(state, request):
         failed = _build_progress(state, request.id, "Failed", sentences(ended.message, _UNCHANGED_MESSAGE))
         return failed.model_copy(update={"reason": ended.reason})
@@ -200,23 +209,6 @@ def _progress_of_request(state: ClusterState) -> RestoreProgress | None:
             message = f"Waiting for EtcdCluster {applied.names.name}. {blocker.message}"
         return _build_progress(state, request.id, "Staging", message)
     return _progress_before_cutover(state, applied.restore)
-
-
-def _progress_without_request(state: ClusterState) -> RestoreProgress | None:
-    if state.applied.awaits_backup:
-        return _progress_without_backup(state)
-    if is_bootstrap_backup_skipped(state):
-        return _build_progress(state, BOOTSTRAP_REQUEST_ID, "Failed", BACKUP_SKIPPED_MESSAGE)
-    restored = state.applied.restored
-    return _progress_after_cutover(state, restored) if restored else None
-
-
-def _progress_of_past_request(state: ClusterState, request: RestoreRequest) -> RestoreProgress:
-    restored = state.applied.restored
-    if restored and restored.id == request.id:
-        return _progress_after_cutover(state, restored)
-    done = _build_progress(state, request.id, "Completed", "This request was completed earlier and is not repeated.")
-    return done.model_copy(update={"rollback": bool(request.before_restore) or None})
 
 
 def _progress_of_refusal(state: ClusterState, request: RestoreRequest, cause: str) -> RestoreProgress:

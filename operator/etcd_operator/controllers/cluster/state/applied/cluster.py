@@ -229,7 +229,11 @@ def _with_rollout_target(observed: Observation, applied: AppliedCluster) -> Appl
     is_requested = applied_spec_json(next_spec) != applied_spec_json(applied.spec) or restart != applied.restart
     if not is_requested and not (is_operator_rollout_started(observed.cluster) and is_rendering_outdated(applied)):
         return applied
-    if _is_invalid_target(observed, applied, next_spec):
+    if (
+        find_spec_problems(next_spec)
+        or downgrade_problem(applied.spec.version, next_spec)
+        or compaction_problems(observed)
+    ):
         return replace(applied, target_hash="")
     rendering = render(applied, next_spec)
     target = hash_rendering(rendering, restart)
@@ -250,11 +254,6 @@ def _with_rollout_target(observed: Observation, applied: AppliedCluster) -> Appl
         log_version = log_version_after(applied, next_spec.version)
         return _with_completed_restart(observed, replace(applied, restart=restart), next_spec, target, log_version)
     return _with_target(observed, applied, next_spec, target)
-
-
-def _is_invalid_target(observed: Observation, applied: AppliedCluster, spec: EtcdClusterSpec) -> bool:
-    problem = find_spec_problems(spec) or downgrade_problem(applied.spec.version, spec) or compaction_problems(observed)
-    return bool(problem)
 
 
 def _has_begun(applied: AppliedCluster, target: str) -> bool:
