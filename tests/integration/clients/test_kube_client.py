@@ -129,7 +129,7 @@ async def test_apply_status_removes_omitted_fields(kube: Kube, namespace: str) -
 
     await kube.apply_status(status(leader="a-0", readyMembers=1, conditions=conditions))
     after = await kube.apply_status(status(readyMembers=0))
-    assert after["status"] == {"readyMembers": 0}
+    assert after["status"] == {"readyMembers": 0, "observedGeneration": -1}
     assert after["spec"]["members"] == 1
     again = await kube.apply_status(status(readyMembers=0))
     assert again["metadata"]["resourceVersion"] == after["metadata"]["resourceVersion"]

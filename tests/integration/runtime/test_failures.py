@@ -215,6 +215,6 @@ async def test_read_that_stays_forbidden_is_reported(kube: Kube, namespace: str,
     subject = Subject(kube, namespace, "etcdcluster-minimal", operator)
     await subject.create()
     subject.interval = 10.0
-    assert not (await subject.reconcile(3)).status
+    assert (await subject.reconcile(3)).status == {"observedGeneration": -1}
     assert "403 Forbidden" in (await subject.reconcile(5)).status["message"]
     await operator.close()
