@@ -1,6 +1,8 @@
 """The command line. Each command imports its implementation when it runs, so that help and completion start quickly."""
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Literal
@@ -15,6 +17,7 @@ from kubectl_etcd.model.arguments import (
     Consumer,
     DataOptions,
     Output,
+    ReadOptions,
     Side,
     SourceOptions,
     parse_timeout,
@@ -57,6 +60,31 @@ Latest = Annotated[bool, Option("--latest", help="Read the latest point in the s
 IdentitySecret = Annotated[
     str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
 ]
+Local = Annotated[bool, Option("--local", help="Read --store from this computer, with your own credentials.")]
+IdentityFile = Annotated[Path | None, Option(metavar="FILE", help="With --local, the file with the age private key.")]
+FromFile = Annotated[
+    Path | None,
+    Option("--from-file", metavar="FILE", help="Read this snapshot file: raw, gzip, zlib, LZW, zstd or zip."),
+]
+ClusterAndObjects = Annotated[
+    list[str] | None,
+    Argument(
+        metavar="NAME [TYPE[/NAME]]...",
+        help="Name of the EtcdCluster, then objects or types. With --local or --from-file, omit the cluster.",
+        show_default=False,
+    ),
+]
+KubeNamespaces = Annotated[
+    list[str] | None, Option(metavar="NAME", help="Only objects in this namespace. Can be repeated.")
+]
+Resources = Annotated[
+    list[str] | None, Option(metavar="TYPE", help="Only objects of this type, such as secrets. Can be repeated.")
+]
+Prefix = Annotated[
+    str | None,
+    Option(metavar="KEY", help="An application's keys at and below this path. For objects, the API server's prefix."),
+]
+ShowSecrets = Annotated[bool, Option("--show-secrets", help="Print the values of Secrets.")]
 ExpiresAfter = Annotated[
     str | None,
     Option(metavar="DURATION", help="Time limit until the data starts to change. Default: 30m, plus about 9m per GiB."),
@@ -67,11 +95,18 @@ DEFAULT_TIMEOUT = "30m"
 RESTORE_TIMEOUT = "24h"
 
 
-def _seconds(duration: str) -> float:
+@contextmanager
+def _usage_errors() -> Iterator[None]:
+    """Report a ValueError as invalid usage."""
     try:
-        return parse_timeout(duration)
+        yield
     except ValueError as error:
         raise BadParameter(str(error)) from None
+
+
+def _seconds(duration: str) -> float:
+    with _usage_errors():
+        return parse_timeout(duration)
 
 
 def _check_scope(name: str | None, all_namespaces: bool) -> None:
@@ -84,7 +119,13 @@ def _split_urls(values: list[str]) -> list[str]:
 
 
 def _data_options(
-    *, schedule: str | None, store: Path | None, backup: str | None, at: str | None, identity_secret: str | None
+    *,
+    schedule: str | None,
+    store: Path | None,
+    backup: str | None,
+    at: str | None,
+    latest: bool,
+    identity_secret: str | None,
 ) -> DataOptions:
     """Check the flags that select data."""
     from etcd_operator.core.continuous.windows import Target
@@ -92,10 +133,10 @@ def _data_options(
 
     if schedule and store:
         raise BadParameter("Specify either --schedule or --store.")
-    try:
+    if latest and (backup or at):
+        raise BadParameter("--latest cannot be combined with --from or --at.")
+    with _usage_errors():
         target = Target() if at is None else parse_target(at, datetime.now(UTC))
-    except ValueError as error:
-        raise BadParameter(str(error)) from None
     return DataOptions(
         schedule=schedule,
         store=store,
@@ -184,18 +225,145 @@ def ctl(
 @command
 def snapshot(
     ctx: Context,
-    name: Name,
-    file: Annotated[Path, Argument(metavar="FILE", help="File to write.")],
+    name: Annotated[
+        str | None, Argument(metavar="NAME", help="Name of the EtcdCluster. With --local or --from-file, omit it.")
+    ] = None,
+    file: Annotated[Path | None, Argument(metavar="FILE", help="File to write. It must not exist.")] = None,
     member: Annotated[str | None, Option(help="Member to read. Default: the one with the newest data.")] = None,
-    overwrite: Overwrite = False,
+    backup: FromBackup = None,
+    at: At = None,
+    latest: Latest = False,
+    schedule: Schedule = None,
+    store: StoreFile = None,
+    identity_secret: IdentitySecret = None,
+    local: Local = False,
+    identity_file: IdentityFile = None,
+    source_file: FromFile = None,
 ) -> None:
-    """Download a snapshot to a local file.
+    """Save a snapshot of a member, a backup or a point in time.
 
-    The checksum is verified, and etcdutl can restore the file. No quorum is required.
+    The file has the format of etcdctl snapshot save, and the command prints how to restore it with etcdutl.
+
+    By default, the snapshot is of a running member, and no quorum is required. With --from, --at, --latest, --schedule
+    or --store, it is built from the store.
     """
-    from kubectl_etcd.commands.snapshot import save_snapshot
+    from kubectl_etcd.commands.snapshot import save_from_file, save_from_member, save_from_store
 
-    save_snapshot(ctx.obj, name, file, member=member, overwrite=overwrite)
+    if name and file is None and (local or source_file):
+        name, file = None, Path(name)
+    if file is None:
+        raise BadParameter("Specify the name of the EtcdCluster, and the file to write.")
+    data = _data_options(
+        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
+    )
+    with _usage_errors():
+        options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
+    reads_store = latest or data != DataOptions()
+    if member and (reads_store or source_file):
+        raise BadParameter("--member cannot be combined with a store, a backup, a point or a file.")
+    if source_file:
+        save_from_file(source_file, file)
+    elif reads_store or name is None:
+        save_from_store(ctx.obj, options, file)
+    else:
+        save_from_member(ctx.obj, name, file, member=member)
+
+
+@command
+def history(
+    ctx: Context,
+    words: ClusterAndObjects = None,
+    kube_namespace: KubeNamespaces = None,
+    resource: Resources = None,
+    prefix: Prefix = None,
+    since: Annotated[
+        str, Option(metavar="TIME", help="Start of the period: a duration such as 2h or 3d, or a time.")
+    ] = "1h",
+    backup: FromBackup = None,
+    at: At = None,
+    latest: Latest = False,
+    schedule: Schedule = None,
+    store: StoreFile = None,
+    identity_secret: IdentitySecret = None,
+    local: Local = False,
+    identity_file: IdentityFile = None,
+    source_file: FromFile = None,
+    show_secrets: ShowSecrets = False,
+    show_all: Annotated[
+        bool, Option("--show-all", help="Include managedFields, the last-applied annotation and status updates.")
+    ] = False,
+    output: Format = None,
+) -> None:
+    """Show when writes happened, or how an object changed.
+
+    With TYPE/NAME, or with only --prefix, the command lists each change with a diff. Otherwise, it draws the creations,
+    updates and deletions over time, and names the largest deletions with the revision just before each.
+
+    The data is from the store, so it lacks the last seconds. The period ends at --at or --from, if you pass one. A
+    snapshot file has no times, and only the revisions since its last compaction.
+    """
+    from kubectl_etcd.commands.history import show_activity, show_changes
+    from kubectl_etcd.model.past.selection import parse_selection, split_cluster_name
+    from kubectl_etcd.model.recovery_windows import parse_since
+
+    data = _data_options(
+        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
+    )
+    name, objects = split_cluster_name(words or (), uses_kubernetes=not (local or source_file))
+    with _usage_errors():
+        options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
+        selection = parse_selection(objects, kube_namespace or (), resource or (), prefix)
+        start = parse_since(since, datetime.now(UTC))
+    if selection.objects or (prefix and not selection.selects_objects):
+        show_changes(
+            ctx.obj, options, selection, since=start, show_secrets=show_secrets, show_all=show_all, output=output
+        )
+    elif source_file:
+        raise BadParameter("A snapshot file has no times to draw. Name an object, or pass --prefix.")
+    else:
+        show_activity(ctx.obj, options, selection, since=start, output=output)
+
+
+@command
+def get(
+    ctx: Context,
+    words: ClusterAndObjects = None,
+    kube_namespace: KubeNamespaces = None,
+    resource: Resources = None,
+    prefix: Prefix = None,
+    backup: FromBackup = None,
+    at: At = None,
+    latest: Latest = False,
+    schedule: Schedule = None,
+    store: StoreFile = None,
+    identity_secret: IdentitySecret = None,
+    local: Local = False,
+    identity_file: IdentityFile = None,
+    source_file: FromFile = None,
+    show_secrets: ShowSecrets = False,
+    show_managed_fields: Annotated[bool, Option("--show-managed-fields", help="Print managedFields.")] = False,
+    output: Format = None,
+) -> None:
+    """Print objects or keys as they were at a point in time.
+
+    The data is from the store or from a snapshot file, never from the running etcd. The default is the latest point.
+    Objects have no resourceVersion, so that you can pipe them to kubectl replace.
+    """
+    from kubectl_etcd.commands.get import show_values
+    from kubectl_etcd.model.past.selection import parse_selection, split_cluster_name
+
+    data = _data_options(
+        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
+    )
+    name, objects = split_cluster_name(words or (), uses_kubernetes=not (local or source_file))
+    with _usage_errors():
+        options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
+        selection = parse_selection(objects, kube_namespace or (), resource or (), prefix)
+    if not (selection.selects_objects or prefix):
+        raise BadParameter("Name objects, such as deployment/web, or pass --kube-namespace, --resource or --prefix.")
+    show_values(
+        ctx.obj, options, selection, show_secrets=show_secrets, show_managed_fields=show_managed_fields, output=output
+    )
 
 
 @command
@@ -275,6 +443,7 @@ def backups(
     name: OptionalName = None,
     schedule: Annotated[str | None, Option(metavar="NAME", help="List the store of this EtcdBackupSchedule.")] = None,
     store: StoreFile = None,
+    local: Local = False,
     verify: Annotated[
         Literal["None", "Checksum"], Option(help="How to verify the store. Checksum downloads all its files.")
     ] = "None",
@@ -294,16 +463,21 @@ def backups(
 
     With --schedule or --store, a temporary pod lists the backups in the store, and shows what restore --latest would
     restore. No EtcdBackup or EtcdCluster needs to exist. The pod uses spec.helpers of cluster NAME, or of the
-    schedule's cluster.
+    schedule's cluster. With --local, no Kubernetes cluster is needed.
     """
     from kubectl_etcd.commands.backups import list_backups
-    from kubectl_etcd.commands.store import delete_stored_backups, list_stored_backups, read_place
+    from kubectl_etcd.commands.store import delete_stored_backups, list_local_backups, list_stored_backups, read_place
 
     _check_scope(name, all_namespaces)
     if sum(map(bool, (schedule, store, all_namespaces))) > 1:
         raise BadParameter("Specify only one of --schedule, --store and --all-namespaces.")
     if delete and (output or verify == "Checksum"):
         raise BadParameter("--delete cannot be combined with --output or --verify.")
+    if local:
+        if store is None or name or delete or operator_image:
+            raise BadParameter("--local requires --store, and excludes NAME, --delete and --operator-image.")
+        list_local_backups(store, verify=verify == "Checksum", output=output)
+        return
     place = read_place(ctx.obj, schedule, store)
     if place and delete:
         delete_stored_backups(ctx.obj, name, place, delete, image=operator_image, yes=yes)
@@ -389,7 +563,9 @@ def restore(
         raise BadParameter("--prefix always takes a safety snapshot. Omit --no-safety-snapshot.")
     if rollback and identity_secret:
         raise BadParameter("--identity-secret does not apply to --rollback.")
-    data = _data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret)
+    data = _data_options(
+        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
+    )
     if not file and (sha256 is not None or allow_missing_checksum):
         raise BadParameter("--sha256 and --allow-missing-checksum require --from-file.")
     if not file and (storage_class is not None or storage_size is not None):
@@ -451,18 +627,9 @@ def undelete(
         list[str] | None,
         Argument(metavar="[TYPE/NAME]...", help="The deleted objects, such as namespace/shop.", show_default=False),
     ] = None,
-    kube_namespace: Annotated[
-        list[str] | None, Option(metavar="NAME", help="Only objects in this namespace. Can be repeated.")
-    ] = None,
-    resource: Annotated[
-        list[str] | None, Option(metavar="TYPE", help="Only objects of this type, such as secrets. Can be repeated.")
-    ] = None,
-    prefix: Annotated[
-        str | None,
-        Option(
-            metavar="KEY", help="An application's keys at and below this path. For objects, the API server's prefix."
-        ),
-    ] = None,
+    kube_namespace: KubeNamespaces = None,
+    resource: Resources = None,
+    prefix: Prefix = None,
     backup: FromBackup = None,
     at: At = None,
     latest: Latest = False,
@@ -489,15 +656,14 @@ def undelete(
     from kubectl_etcd.commands.key_restore import restore_keys
     from kubectl_etcd.model.key_restores import key_selection
 
-    try:
+    with _usage_errors():
         keys = key_selection(objects or (), kube_namespace or (), resource or (), prefix)
-    except ValueError as error:
-        raise BadParameter(str(error)) from None
     names_objects = objects or (kube_namespace and not resource)
     if not (names_objects or backup or at or latest):
         raise BadParameter("Name the deleted objects, or specify --from, --at or --latest.")
-    if latest and (backup or at):
-        raise BadParameter("--latest cannot be combined with --from or --at.")
+    data = _data_options(
+        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
+    )
     if latest and names_objects:
         raise BadParameter("Omit --latest. Named objects are read from the latest point before their deletion.")
     restore_keys(
@@ -506,7 +672,7 @@ def undelete(
         ChangeOptions(wait, _seconds(timeout), dry_run, output, yes),
         keys=keys,
         mode="Missing",
-        data=_data_options(schedule=schedule, store=store, backup=backup, at=at, identity_secret=identity_secret),
+        data=data,
         restore_name=restore_name,
         expires_after=expires_after,
     )
@@ -809,7 +975,7 @@ def migrate_start(
     """
     from kubectl_etcd.commands.migrate import start_migration
 
-    try:
+    with _usage_errors():
         source = SourceOptions(
             endpoints=_split_urls(endpoints),
             cacert=cacert,
@@ -820,8 +986,6 @@ def migrate_start(
             password_secret=password_secret,
             kubeadm_kubeconfig=kubeadm_kubeconfig,
         )
-    except ValueError as error:
-        raise BadParameter(str(error)) from None
     options = ChangeOptions(wait, _seconds(timeout), dry_run, output)
     start_migration(ctx.obj, migration, options, target=target, source=source, fence_timeout=fence_timeout)
 

@@ -18,10 +18,22 @@ COMPLETE_FILES = ":0"
 NO_FILES = ":4"
 _TIMEOUT_SECONDS = 3
 
-_FILE_PARAMETERS = ("file", "directory", "store", "kubeconfig", "cacert", "cert", "key", "kubeadm_kubeconfig")
+_FILE_PARAMETERS = (
+    "file",
+    "source_file",
+    "identity_file",
+    "directory",
+    "store",
+    "kubeconfig",
+    "cacert",
+    "cert",
+    "key",
+    "kubeadm_kubeconfig",
+)
 #: For each command parameter, the Kubernetes resource whose object names are offered as completions.
 _RESOURCES = {
     "name": f"etcdclusters.{GROUP}",
+    "words": f"etcdclusters.{GROUP}",
     "backup": f"etcdbackups.{GROUP}",
     "schedule": f"etcdbackupschedules.{GROUP}",
     "target": f"etcdclusters.{GROUP}",

@@ -15,21 +15,27 @@ from pydantic import ValidationError
 
 from etcd_operator.api.store import Store
 from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.snapshot.database import read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
-from etcd_operator.core.snapshot.formats import unpack_database
+from etcd_operator.core.snapshot.formats import SIGNATURE_BYTES, detect_format, unpack_database
+from kubectl_etcd import terminal
 from kubectl_etcd.errors import CommandError
 
 
-def check_target(path: Path, *, overwrite: bool) -> None:
-    """Raise `CommandError` unless the path is unused, or is a regular file and `overwrite` is set."""
+def check_target(path: Path, *, overwrite: bool | None) -> None:
+    """Raise `CommandError` unless the path is unused, or is a regular file and `overwrite` is set.
+
+    `overwrite` is None for a command without that flag.
+    """
     if str(path) == "-" or path.is_symlink() or (path.exists() and not path.is_file()):
         raise CommandError(f"{path} is not a regular file. Specify a file name.")
     if path.exists() and not overwrite:
-        raise CommandError(f"{path} already exists. Pass --overwrite to replace it.")
+        advice = "Choose another name." if overwrite is None else "Pass --overwrite to replace it."
+        raise CommandError(f"{path} already exists. {advice}")
 
 
 @contextmanager
-def private_file(path: Path, *, overwrite: bool) -> Iterator[BinaryIO]:
+def private_file(path: Path, *, overwrite: bool | None = None) -> Iterator[BinaryIO]:
     """Yield a file with mode 0600 that appears at `path` only if the block succeeds."""
     check_target(path, overwrite=overwrite)
     try:
@@ -42,6 +48,7 @@ def private_file(path: Path, *, overwrite: bool) -> Iterator[BinaryIO]:
             yield file
             file.flush()
             os.fsync(descriptor)
+        check_target(path, overwrite=overwrite)
         partial.replace(path)
     finally:
         partial.unlink(missing_ok=True)
@@ -85,6 +92,27 @@ def check_snapshot(path: Path, *, sha256: str | None, allow_missing_checksum: bo
             remedy = " To accept the copy, pass --allow-missing-checksum." if is_copy else ""
             raise CommandError(f"Cannot restore {path}. {error}{remedy}") from None
     return size, digest
+
+
+@contextmanager
+def open_database(path: Path) -> Iterator[BinaryIO]:
+    """Yield the uncompressed database of a snapshot file. Raises `CommandError`, also for later damage."""
+    if not path.is_file():
+        raise CommandError(f"{path} is not a file. Pass the file that etcdctl snapshot save wrote.")
+    try:
+        # The temporary file has no name, so the unpacked values cannot be left behind.
+        with path.open("rb") as file, tempfile.TemporaryFile() as unpacked:
+            is_raw = detect_format(file.read(SIGNATURE_BYTES)) == "raw"
+            with terminal.progress_bar() as update:
+                for chunk in unpack_database(file, allow_missing_checksum=True):
+                    if not is_raw:
+                        unpacked.write(chunk)
+                    update(file.tell(), path.stat().st_size)
+            database = file if is_raw else unpacked
+            read_settings(database)  # This rejects the database of another program.
+            yield database
+    except InvalidSnapshotError as error:
+        raise CommandError(f"Cannot read {path}. {error}") from None
 
 
 def read_store(file: Path) -> Store:

@@ -7,7 +7,7 @@ from typer.core import TyperGroup
 COMMAND_GROUPS = {
     "Inspection Commands": ("status", "usage", "report"),
     "Access Commands": ("ctl", "export"),
-    "Backup Commands": ("backup", "backups", "snapshot"),
+    "Backup Commands": ("backup", "backups", "snapshot", "history", "get"),
     "Recovery Commands": ("restore", "undelete", "recover-quorum", "accept"),
     "Maintenance Commands": ("restart", "replace", "move-leader", "defrag", "rotate-ca", "downgrade"),
     "Lifecycle Commands": ("pause", "hibernate", "resume", "migrate"),

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-import yaml
 from rich.console import Console, RenderableType
 from rich.progress import (
     BarColumn,
@@ -24,11 +23,13 @@ from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.percentage import split_percentage
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import Output
+from kubectl_etcd.model.formats import to_yaml
 
 #: Lines are not wrapped in a pipe or file, so that tools such as grep see whole rows.
 _UNLIMITED_WIDTH = 10_000
 #: In a pipe or file, how often a message is repeated if only its percentage changes.
 _REPEAT_SECONDS = 10
+_ERASE_LINE = "\x1b[2K"
 
 
 def console() -> Console:
@@ -47,7 +48,7 @@ def render(view: RenderableType) -> str:
 def serialize(document: Manifest, output: Output) -> str:
     if output == "json":
         return json.dumps(document, indent=4)
-    return yaml.safe_dump(document, sort_keys=False).rstrip("\n")
+    return to_yaml(document)
 
 
 def note(message: str) -> None:
@@ -93,6 +94,32 @@ def status_lines() -> Iterator[Callable[[str], None]]:
                 printed_at = now
 
         yield show
+
+
+@contextmanager
+def activity_line() -> Iterator[Callable[[str], None]]:
+    """Yield a function that shows what a command is doing. Pass "" to erase the line before printing a result.
+
+    In a pipe or file, a quick command prints nothing.
+    """
+    is_terminal = sys.stderr.isatty()
+    printed_at = time.monotonic()
+    shown = ""
+
+    def show(activity: str) -> None:
+        nonlocal printed_at, shown
+        if is_terminal and activity != shown:
+            # The cursor returns to the start, so that a warning can overwrite the line.
+            print(f"{_ERASE_LINE}{activity}\r", end="", file=sys.stderr, flush=True)
+            shown = activity
+        elif not is_terminal and activity and time.monotonic() - printed_at >= _REPEAT_SECONDS:
+            note(activity)
+            printed_at = time.monotonic()
+
+    try:
+        yield show
+    finally:
+        show("")
 
 
 def read_password(user: str) -> str:

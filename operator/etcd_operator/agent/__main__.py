@@ -72,6 +72,7 @@ def _build_parser() -> argparse.ArgumentParser:
 
     for command in (
         add("usage", "keyspace.usage:main", "Print what takes the space in a member's database or in a backup."),
+        add("read", "history.read:main", "Print past values of keys. The output must not reach a log."),
         add("restore-keys", "keyspace.restore:main", "Preview or write some keys of a backup to a running etcd."),
     ):
         command.add_argument("folder", type=Path, help="Directory for the snapshot.")

@@ -50,7 +50,7 @@ def selector(labels: Mapping[str, str]) -> str:
 
 
 @contextmanager
-def _kill_after(process: subprocess.Popen[bytes], seconds: float) -> Iterator[None]:
+def kill_after(process: subprocess.Popen[bytes], seconds: float) -> Iterator[None]:
     """Kill the process if the block takes longer than `seconds`."""
     deadline = threading.Timer(seconds, process.kill)
     deadline.start()
@@ -121,11 +121,11 @@ class Kubectl:
             try:
                 with suppress(BrokenPipeError):  # kubectl has exited, and its output says why.
                     for block in blocks:
-                        with _kill_after(process, self.timeout):
+                        with kill_after(process, self.timeout):
                             process.stdin.write(block)
                             process.stdin.flush()
                     process.stdin.close()
-                with _kill_after(process, self.timeout * _DRAIN_TIMEOUT_FACTOR):
+                with kill_after(process, self.timeout * _DRAIN_TIMEOUT_FACTOR):
                     process.wait()
             finally:
                 process.kill()

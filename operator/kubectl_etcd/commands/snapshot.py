@@ -2,31 +2,77 @@
 
 import asyncio
 import hashlib
+import secrets
+import shlex
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, closing
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO
 
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
+from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.etcd.fence import is_fence
+from etcd_operator.core.history.protocol import FileBlock, Position, ReadTask
 from etcd_operator.core.problem import sentences
+from etcd_operator.core.snapshot.database import read_contents
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.cluster.members import connect, member_reports
+from kubectl_etcd.commands.reading import read_messages
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.files import private_file
+from kubectl_etcd.files import open_database, private_file
+from kubectl_etcd.model.arguments import ReadOptions
 from kubectl_etcd.model.members import corrupt_member_ids, newest_member
+from kubectl_etcd.model.past.listing import describe_position
 
+_COPY_BYTES = 2**20
 _NO_QUORUM_HINT = (
     "A member that restarted without a quorum cannot send a snapshot. Use kubectl etcd status to see how to continue."
 )
 
 
-def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None, overwrite: bool) -> None:
-    with private_file(path, overwrite=overwrite) as file:
+def save_from_store(kubectl: Kubectl, options: ReadOptions, path: Path) -> None:
+    """Write a recovery point. The agent has verified the backup and the segments."""
+    with private_file(path) as file, closing(read_messages(kubectl, options, ReadTask(view="snapshot"))) as messages:
+        for message in messages:
+            if isinstance(message, FileBlock):
+                file.write(message.data)
+        size = Quantity.from_bytes(file.tell())
+    assert isinstance(message, Position)
+    print(f"Saved {path} ({size}) from {describe_position(message, datetime.now(UTC))}")
+    _print_restore_command(path, message.revision, message.highest_revision)
+
+
+def save_from_file(source: Path, path: Path) -> None:
+    """Write an uncompressed copy with the SHA-256 digest that etcdutl expects at the end."""
+    with private_file(path) as file, open_database(source) as database:
+        contents = read_contents(database)
+        database.seek(0)
+        digest = hashlib.sha256()
+        while data := database.read(min(_COPY_BYTES, contents.size_bytes - file.tell())):
+            digest.update(data)
+            file.write(data)
+        file.write(digest.digest())
+        size = Quantity.from_bytes(file.tell())
+    print(f"Saved {path} ({size}) from {source} at revision {contents.stored_revision}.")
+    _print_restore_command(path, contents.stored_revision)
+
+
+def _print_restore_command(path: Path, revision: int, highest_revision: int = 0) -> None:
+    """Clients must never see the revision decrease, and the old members must not accept the new ones."""
+    bump = revision_bump(source=revision, highest=highest_revision, now=datetime.now(UTC))
+    restore = ["etcdutl", "snapshot", "restore", str(path), "--data-dir", f"{path.with_suffix('')}.etcd"]
+    flags = ["--bump-revision", str(bump), "--mark-compacted", "--initial-cluster-token", secrets.token_hex(8)]
+    print(f"To restore it without the operator, run:\n  {shlex.join([*restore, *flags])}")
+    print("For several members, also pass each its --name, --initial-cluster and --initial-advertise-peer-urls.")
+
+
+def save_from_member(kubectl: Kubectl, name: str, path: Path, *, member: str | None) -> None:
+    with private_file(path) as file:
         cluster = objects.get(kubectl, EtcdCluster, name)
         try:
             reports = member_reports(kubectl, cluster, member)
@@ -46,6 +92,7 @@ def save_snapshot(kubectl: Kubectl, name: str, path: Path, *, member: str | None
             asyncio.run(download(snapshot(endpoint), file, stall_seconds=kubectl.timeout))
         size = Quantity.from_bytes(file.tell())
     print(f"Saved {path} ({size}) from member {source} at revision {reports[source].revision}. The checksum is valid.")
+    _print_restore_command(path, reports[source].revision)
 
 
 async def download(blocks: AsyncGenerator[Block, None], file: BinaryIO, *, stall_seconds: float) -> None:

@@ -25,6 +25,7 @@ from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.percentage import format_percentage
 from etcd_operator.core.problem import count_of, list_names
 from kubectl_etcd import terminal
+from kubectl_etcd.agent_process import LOCAL_AGENT, NO_RESULT_FILE, local_environment, read_output
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -75,7 +76,25 @@ def list_stored_backups(
     agent = HelpersStatus(image=image) if image else find_agent(kubectl)
     catalog, damaged = read_catalog(kubectl, place.store, cluster, agent, verify=verify)
     query = _latest_query(kubectl, place, cluster)
-    _print_catalog(query.part_of(catalog), query, store_url(place.store), is_verified=verify, output=output)
+    _report_catalog(catalog, damaged, query, store_url(place.store), verify=verify, output=output)
+
+
+def list_local_backups(store_path: Path, *, verify: bool, output: Output | None) -> None:
+    """Do what `list_stored_backups` does, without Kubernetes."""
+    environment, url = local_environment(store_path)
+    lines = []
+    with terminal.activity_line() as show:
+        command = [*LOCAL_AGENT, *_list_arguments(verify=verify), NO_RESULT_FILE]
+        for line in map(bytes.decode, read_output(command, environment=environment)):
+            show(f"Reading the store {_percentage_in(line)}")
+            lines.append(line)
+    _report_catalog(*parse_log("".join(lines)), Query(), url, verify=verify, output=output)
+
+
+def _report_catalog(
+    catalog: Catalog, damaged: Sequence[str], query: Query, url: str, *, verify: bool, output: Output | None
+) -> None:
+    _print_catalog(query.part_of(catalog), query, url, is_verified=verify, output=output)
     backups = query.part_of(catalog).backups
     if count := len(catalog.backups) - len(backups):
         terminal.note(f"The store also has {count_of(count, 'backup')} of other clusters. To list all, pass --store.")
@@ -156,16 +175,15 @@ def read_catalog(
     kubectl: Kubectl, store: Store, cluster: EtcdCluster | None, agent: HelpersStatus, *, verify: bool = False
 ) -> tuple[Catalog, list[str]]:
     """List the store with a temporary pod. With `verify`, also return the damaged segments. Raises `CommandError`."""
-    task = _store_task(store, cluster, "list", *(["--verify"] if verify else []))
+    task = _store_task(store, cluster, *_list_arguments(verify=verify))
     deadline = _VERIFY_DEADLINE_SECONDS if verify else _DEADLINE_SECONDS
     pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)
     activity = f"Reading {store_url(store)} with the temporary Pod {task.name} ({agent.image})"
     with terminal.status_lines() as show:
 
         def show_position(line: str) -> None:
-            done, _, total = line.partition(" {")[0].partition("/")
-            if done.isdecimal() and total.isdecimal():
-                show(f"{activity} {format_percentage(int(done), int(total))}.")
+            if percentage := _percentage_in(line):
+                show(f"{activity} {percentage}.")
 
         show(f"{activity}.")
         policy = task.build_policy({})
@@ -174,3 +192,13 @@ def read_catalog(
         return parse_log(log)
     except ValueError as error:
         raise CommandError(str(error)) from None
+
+
+def _list_arguments(*, verify: bool) -> list[str]:
+    return ["list", "--verify"] if verify else ["list"]
+
+
+def _percentage_in(line: str) -> str:
+    """Return the progress that a line of the agent's output shows, or ""."""
+    done, _, total = line.partition(" {")[0].partition("/")
+    return format_percentage(int(done), int(total)) if done.isdecimal() and total.isdecimal() else ""

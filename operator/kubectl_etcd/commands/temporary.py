@@ -64,17 +64,24 @@ def run_agent(
     name = pod["metadata"]["name"]
     read_log = ("logs", name, f"--container={STORE_CONTAINER}")
     with ExitStack() as cleanup:
-        if policy:
-            with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
-                create_temporary(cleanup, kubectl, _of_plugin(policy))
-        create_temporary(cleanup, kubectl, _of_plugin(_lingering(pod)))
-        wait_until_started(kubectl, name, STORE_CONTAINER, outcome=outcome, advice=advice)
+        start_pod(cleanup, kubectl, _lingering(pod), policy, outcome=outcome, advice=advice)
         status = _wait_for_result(kubectl, name, read_log, on_last_line)
         if isinstance(status, Failed):
             raise CommandError(status.message)
         if field not in status.result:
             raise CommandError(f"Pod {name} reported no result. Check that its image has the version of this plugin.")
         return status.result[field], kubectl.run(*read_log)
+
+
+def start_pod(
+    cleanup: ExitStack, kubectl: Kubectl, pod: Manifest, policy: Manifest | None, *, outcome: str, advice: str
+) -> None:
+    """Create a temporary pod and its NetworkPolicy, and wait for its `STORE_CONTAINER`. Raises `CommandError`."""
+    if policy:
+        with suppress(CommandError):  # Only a namespace that denies egress by default needs the policy.
+            create_temporary(cleanup, kubectl, _of_plugin(policy))
+    create_temporary(cleanup, kubectl, _of_plugin(pod))
+    wait_until_started(kubectl, pod["metadata"]["name"], STORE_CONTAINER, outcome=outcome, advice=advice)
 
 
 def _lingering(pod: Manifest) -> Manifest:

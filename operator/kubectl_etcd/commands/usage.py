@@ -1,7 +1,6 @@
 """`kubectl etcd usage`. It reads a snapshot, because range requests would burden an etcd that is already full."""
 
 import secrets
-import tempfile
 from dataclasses import asdict
 from pathlib import Path
 
@@ -9,9 +8,6 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, measure_usage
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.snapshot.database import read_settings
-from etcd_operator.core.snapshot.errors import InvalidSnapshotError
-from etcd_operator.core.snapshot.formats import SIGNATURE_BYTES, detect_format, unpack_database
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
@@ -20,11 +16,12 @@ from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import get_completed_backup
 from kubectl_etcd.commands.temporary import run_agent
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import open_database
 from kubectl_etcd.model.arguments import Output
 from kubectl_etcd.model.backups import choose_decryption
+from kubectl_etcd.model.keyspace_pods import backup_pod, known_prefixes, member_pod
 from kubectl_etcd.model.members import is_hibernated
 from kubectl_etcd.model.usage_advice import Remedy, choose_remedies
-from kubectl_etcd.model.usage_pods import backup_pod, known_prefixes, member_pod
 from kubectl_etcd.model.usage_view import remedies_view, usage_view
 
 _POD_ADVICE = "To measure without a pod, save a file with kubectl etcd snapshot, and pass it with --from-file."
@@ -63,21 +60,8 @@ def show_usage(
 
 
 def _measure_file(path: Path, prefixes: tuple[str, ...]) -> Usage:
-    if not path.is_file():
-        raise CommandError(f"{path} is not a file. Pass the file that etcdctl snapshot save wrote.")
-    try:
-        # The temporary file has no name, so the unpacked values cannot be left behind.
-        with path.open("rb") as file, tempfile.TemporaryFile() as unpacked, terminal.progress_bar() as update:
-            is_raw = detect_format(file.read(SIGNATURE_BYTES)) == "raw"
-            if not is_raw:
-                for chunk in unpack_database(file, allow_missing_checksum=True):
-                    unpacked.write(chunk)
-                    update(file.tell(), path.stat().st_size)
-            database = file if is_raw else unpacked
-            read_settings(database)  # This rejects the database of another program.
-            return measure_usage(database, prefixes, update)
-    except InvalidSnapshotError as error:
-        raise CommandError(f"Cannot read {path}. {error}") from None
+    with open_database(path) as database, terminal.progress_bar() as update:
+        return measure_usage(database, prefixes, update)
 
 
 def _measure_member(kubectl: Kubectl, cluster: EtcdCluster) -> tuple[str, Usage]:

@@ -1,6 +1,7 @@
 """Command-line values that several commands share."""
 
 import re
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -38,6 +39,35 @@ class DataOptions:
     time: datetime | None = None
     revision: int | None = None
     identity_secret: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReadOptions:
+    """The flags that say where `get`, `history` and `snapshot` read. Raises ValueError if they contradict each other.
+
+    Attributes:
+        cluster: The EtcdCluster's name. It is None with `is_local` or `file`, which do not use Kubernetes.
+    """
+
+    cluster: str | None
+    data: DataOptions
+    is_local: bool = False
+    identity_file: Path | None = None
+    file: Path | None = None
+
+    def __post_init__(self) -> None:
+        if self.file and (self.data != DataOptions() or self.identity_file):
+            raise ValueError("--from-file cannot be combined with a store, a backup, a point or a key.")
+        if self.is_local and not (self.data.store or self.file):
+            raise ValueError("--local requires --store.")
+        if self.is_local and self.data.identity_secret:
+            raise ValueError("--local cannot read a Secret. Pass --identity-file instead of --identity-secret.")
+        if self.identity_file and not self.is_local:
+            raise ValueError("--identity-file requires --local. A pod needs --identity-secret.")
+        if self.cluster and (self.is_local or self.file):
+            raise ValueError(f"With --local or --from-file, omit the name of the EtcdCluster ({self.cluster}).")
+        if not (self.cluster or self.is_local or self.file):
+            raise ValueError("Specify the name of the EtcdCluster first, or pass --local or --from-file.")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -86,6 +116,18 @@ def split_global_flags(arguments: Sequence[str]) -> tuple[dict[str, str], list[s
         else:
             others.append(argument)
     return flags, [*others, *remaining]
+
+
+def command_without_point(arguments: Sequence[str]) -> str:
+    """Return the user's command without --from, --at and --latest, so that a message can add another point."""
+    kept = []
+    remaining = iter(arguments)
+    for argument in remaining:
+        if argument in ("--from", "--at"):
+            next(remaining, None)
+        elif argument != "--latest" and not argument.startswith(("--from=", "--at=")):
+            kept.append(argument)
+    return shlex.join(["kubectl", "etcd", *kept])
 
 
 def format_flags(flags: Mapping[str, str | None]) -> list[str]:

@@ -35,7 +35,8 @@ def _object_reference(text: str) -> str:
     resource, _, name = text.partition("/")
     if not resource or not name or "/" in name:
         raise ValueError(
-            f"{text} is not TYPE/NAME, such as configmap/settings. Its namespace goes in --kube-namespace."
+            f"{text} is not TYPE/NAME, such as configmap/settings. Its namespace goes in --kube-namespace, "
+            "and a key in --prefix."
         )
     return f"{resource.lower()}/{name}"
 

@@ -1,7 +1,8 @@
-"""Parses the value of `--at`, and draws the recovery windows."""
+"""Parses the values of `--at` and `--since`, and draws the recovery windows."""
 
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 from rich.console import Group
@@ -37,6 +38,15 @@ def parse_target(text: str, now: datetime) -> Target:
     if time.tzinfo is None:
         raise ValueError("The time in --at has no time zone. Append Z for UTC, or an offset such as +01:00.")
     return Target(time=time.astimezone(now.tzinfo).replace(microsecond=0))
+
+
+def parse_since(text: str, now: datetime) -> datetime:
+    """Parse the value of --since. Raises ValueError."""
+    for spelling in (f"{text} ago", text):
+        with suppress(ValueError):
+            if time := parse_target(spelling, now).time:
+                return time
+    raise ValueError("--since must be a duration such as 2h or 3d, or a time such as 2026-01-31T14:02:00Z.")
 
 
 def windows_of(catalog: Catalog) -> Windows:

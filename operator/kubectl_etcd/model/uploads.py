@@ -11,7 +11,14 @@ from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.units import Quantity
 from etcd_operator.core.backup.store_access import AGENT_USER
-from etcd_operator.core.helper.pod import AGENT_COMMAND, Purpose, helper_container, helper_pod, with_pull_secrets
+from etcd_operator.core.helper.pod import (
+    AGENT_COMMAND,
+    IDLE_COMMAND,
+    Purpose,
+    helper_container,
+    helper_pod,
+    with_pull_secrets,
+)
 from etcd_operator.core.helper.settings import apply_settings, helper_settings
 from etcd_operator.core.kube.names import MANAGED_BY_LABEL, PLUGIN_MANAGER, PURPOSE_LABEL, Manifest
 from etcd_operator.core.kube.pod_security import restricted_pod
@@ -110,7 +117,7 @@ def upload_pod(cluster: EtcdCluster, upload: Upload, agent: HelpersStatus) -> Ma
     container = helper_container(
         UPLOAD_CONTAINER,
         agent.image,
-        ["python3", "-c", "import signal; signal.pause()"],
+        IDLE_COMMAND,
         resources={
             "requests": {"cpu": "10m", "memory": "64Mi"},
             "limits": {"cpu": "1", "memory": "256Mi"},

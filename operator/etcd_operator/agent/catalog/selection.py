@@ -15,6 +15,7 @@ from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.encryption import identities_for
 from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Point, Query, is_in_next_segment, may_be_recorded_soon, select
 from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.continuous.windows import Target
@@ -26,18 +27,29 @@ POLL_SECONDS: Final = 3.0
 
 async def select_point(query: Query, store: BackupStore) -> dict[str, Any]:
     """Return the result of `Point.to_result`, once the keys for that point are known to work. Raises `AgentError`."""
-    point, deleted_at = await _find_point_before_deletion(query, store) or (await _wait_for_point(query, store), None)
+    before_deletion = await _find_point_before_deletion(query, store)
+    point, deleted_at = before_deletion or (await _wait_for_point(query, store, await read_catalog(store)), None)
     if query.deletion and point.branch:
         message = (
             "Cannot search for the deletion until the restored cluster has a backup. Choose a backup or a revision."
         )
         raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False)
-    identities_for(point.base, os.environ)
-    if point.needs_replay:
-        revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)
-        time = time or point.time
-        point = replace(point, revision=revision, time=time if query.target.time else max(point.time, time))
+    point = await _locate(point, query, store)
     return point.to_result() | ({"deleted_at": timestamp(deleted_at)} if deleted_at else {})
+
+
+async def find_point(query: Query, store: BackupStore, catalog: Catalog) -> Point:
+    """Return the point of a query without a deletion, with its revision. Raises `AgentError`."""
+    return await _locate(await _wait_for_point(query, store, catalog), query, store)
+
+
+async def _locate(point: Point, query: Query, store: BackupStore) -> Point:
+    identities_for(point.base, os.environ)
+    if not point.needs_replay:
+        return point
+    revision, time = await locate(store, point.base, time=query.target.time, revision=point.revision)
+    time = time or point.time
+    return replace(point, revision=revision, time=time if query.target.time else max(point.time, time))
 
 
 async def _find_point_before_deletion(query: Query, store: BackupStore) -> tuple[Point, datetime] | None:
@@ -62,15 +74,16 @@ async def _find_point_before_deletion(query: Query, store: BackupStore) -> tuple
     return choice, deletion.time
 
 
-async def _wait_for_point(query: Query, store: BackupStore) -> Point:
+async def _wait_for_point(query: Query, store: BackupStore, catalog: Catalog) -> Point:
     while True:
-        catalog, now = await read_catalog(store), datetime.now(UTC)
+        now = datetime.now(UTC)
         choice = select(catalog, query, now)
         if isinstance(choice, Point):
             return choice
         if not may_be_recorded_soon(choice, query, catalog, now):
             raise AgentError(ErrorCode(choice.code), choice.message, retryable=choice.retryable)
         await wait_for_next_segment()
+        catalog = await read_catalog(store)
 
 
 async def wait_for_next_segment() -> None:

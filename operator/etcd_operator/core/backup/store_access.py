@@ -67,6 +67,13 @@ def store_access(store: Store, name: str) -> StoreAccess:
     return replace(access, env=(*access.env, {"name": NAME_VARIABLE, "value": name}))
 
 
+def local_store_settings(store: Store) -> str:
+    """Return `STORE_VARIABLE` for a process outside Kubernetes, which has none of the Secrets that a store names."""
+    without_secrets = {"credentials_ref": None, "ca_ref": None}
+    backends = {kind: backend.model_copy(update=without_secrets) for kind, backend in store if backend}
+    return str(_access(store.model_copy(update=backends)).env[0]["value"])
+
+
 def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -> StoreAccess:
     """Add a Secret with age identities. Use the result only for the container that decrypts the backup.
 

@@ -238,9 +238,9 @@ def _select_named(catalog: Catalog, query: Query) -> Point | Failed:
         return _refuse(ErrorCode.BACKUP_DAMAGED, f"Backup {backup.name} cannot be restored.", backup.problem)
     base = backup.manifest
     if query.target in (Target(), Target(revision=base.revision)):
-        return _point_at(catalog, base, base.revision)
+        return point_at(catalog, base, base.revision)
     if query.target.revision == catalog.reach(base):
-        return _point_at(catalog, base, query.target.revision)
+        return point_at(catalog, base, query.target.revision)
     return _select_target(catalog, [base], query)
 
 
@@ -255,7 +255,7 @@ def _select_target(catalog: Catalog, bases: Sequence[BackupManifest], query: Que
         return _refuse_several_timelines(list(best_by_timeline.values()), query)
     (base,) = best_by_timeline.values()
     if target.time is None:
-        return _point_at(catalog, base, target.revision or 0)
+        return point_at(catalog, base, target.revision or 0)
     if refusal := _check_not_only_a_copy(catalog, base, query):
         return refusal
     return Point(base=base, revision=None, time=target.time, note=_describe_interruption(catalog, base, target.time))
@@ -348,7 +348,8 @@ def _suitability_as_base(base: BackupManifest) -> tuple[bool, str]:
     return bool(parse_schedule_name(base.name)), base.started_at
 
 
-def _point_at(catalog: Catalog, base: BackupManifest, revision: int, branch: Branch | None = None) -> Point:
+def point_at(catalog: Catalog, base: BackupManifest, revision: int, branch: Branch | None = None) -> Point:
+    """Return the point at a revision, with the latest time that the names of the segments prove for it."""
     timeline = branch.timeline if branch else timeline_of_backup(base)
     spans = catalog.recording.of_timeline(timeline)
     ends = (from_milliseconds(span.until_ms) for span in spans if span.last_revision <= revision)
@@ -366,7 +367,7 @@ def _points_on_branches(catalog: Catalog, bases: Iterable[BackupManifest], revis
         return is_before_fork, -len(route), _suitability_as_base(base)
 
     best = {route[-1]: base for base, route in sorted(routes, key=suitability)}
-    return {branch.timeline_id: _point_at(catalog, base, revision, branch) for branch, base in best.items()}
+    return {branch.timeline_id: point_at(catalog, base, revision, branch) for branch, base in best.items()}
 
 
 # --- The latest point
@@ -542,9 +543,9 @@ def _last_point(catalog: Catalog, ancestry: Sequence[Ancestor]) -> Point | None:
         revision = ancestor.limit(catalog.reach(bases[-1]))
         if revision == bases[-1].revision:
             regular = [base for base in bases if base.revision == revision and not base.safety_snapshot]
-            return _point_at(catalog, (regular or bases)[-1], revision)
+            return point_at(catalog, (regular or bases)[-1], revision)
         suitable = (base for base in bases if base.revision <= revision <= catalog.reach(base))
-        return _point_at(catalog, max(suitable, key=_suitability_as_base), revision)
+        return point_at(catalog, max(suitable, key=_suitability_as_base), revision)
     return None
 
 
@@ -628,7 +629,7 @@ def _find_held(
     losses = compare_backups(list(map(stored_contents, series)), are_related=True).losses
     held = (base for base in series if base.name in losses)
     # They are offered without a replay, because the recorded writes can include the deletion of their keys.
-    return {Candidate.of(_point_at(catalog, base, base.revision)): losses[base.name] for base in held}
+    return {Candidate.of(point_at(catalog, base, base.revision)): losses[base.name] for base in held}
 
 
 def _since_acceptance(

@@ -23,6 +23,8 @@ from etcd_operator.core.kube.views import KubeObject
 AGENT_COMMAND = ("python3", "-m", "etcd_operator.agent")
 #: The kinds of objects that can be or create helper pods.
 HELPER_KINDS = ("Pod", "Job", "Deployment")
+#: The command of a container in which the kubectl plugin runs the agent, so that its data bypasses the log.
+IDLE_COMMAND = ("python3", "-c", "import signal; signal.pause()")
 #: The largest delay or threshold of a probe. It is never reached.
 PROBE_NEVER = 2**31 - 1
 

@@ -133,6 +133,14 @@ def directory_of(key: bytes) -> bytes:
     return key[: key.rfind(b"/") + 1]
 
 
+def leading_segments(key: bytes, count: int) -> bytes:
+    """Return the start of a key with at most `count` directories. A leading slash is not a directory."""
+    end = int(key.startswith(b"/"))
+    for _ in range(count):
+        end = key.find(b"/", end) + 1 or end
+    return key[:end]
+
+
 def name_of(key: bytes) -> str:
     """Return the name of the object in a key."""
     return printable(key.rpartition(b"/")[2], limit=None)

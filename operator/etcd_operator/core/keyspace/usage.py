@@ -10,7 +10,7 @@ from typing import BinaryIO, Final, NamedTuple
 from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_camel
 
-from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, KeyLayout, printable
+from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, KeyLayout, leading_segments, printable
 from etcd_operator.core.snapshot.bbolt import Database
 from etcd_operator.core.snapshot.database import main_revision, read_writes
 
@@ -203,15 +203,7 @@ def measure_usage(
 def _group_of(key: bytes, layout: KeyLayout) -> _GroupName:
     if location := layout.locate(key):
         return _GroupName(*location)
-    return _GroupName(_leading_segments(key, 1), path=_leading_segments(key, 2))
-
-
-def _leading_segments(key: bytes, count: int) -> bytes:
-    """Return the start of a key with at most `count` directories. A leading slash is not a directory."""
-    end = int(key.startswith(b"/"))
-    for _ in range(count):
-        end = key.find(b"/", end) + 1 or end
-    return key[:end]
+    return _GroupName(leading_segments(key, 1), path=leading_segments(key, 2))
 
 
 def _largest(groups: Mapping[_GroupName, _Totals], rename: Callable[[_GroupName], _GroupName]) -> tuple[Group, ...]:

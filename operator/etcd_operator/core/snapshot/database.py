@@ -151,19 +151,24 @@ class CurrentKeys(Mapping[bytes, KeyValue]):
     def __getitem__(self, key: bytes) -> KeyValue:
         start, end = self._positions[key]
         self._file.seek(start)
-        try:
-            fields = decode_fields(self._file.read(end - start))
-        except DamagedError:
-            raise damaged("The database has an entry that is not a key of etcd.") from None
-        # The numbers are those of KeyValue in api/mvccpb/kv.proto.
-        return KeyValue(
-            key=key,
-            create_revision=fields.get(2, 0),
-            mod_revision=fields.get(3, 0),
-            version=fields.get(4, 0),
-            value=fields.get(5, b""),
-            lease=fields.get(6, 0),
-        )
+        return decode_key_value(self._file.read(end - start))
+
+
+def decode_key_value(encoded: bytes) -> KeyValue:
+    """Decode the value of an entry in the bucket `key`. Raises `InvalidSnapshotError`."""
+    try:
+        fields = decode_fields(encoded)
+    except DamagedError:
+        raise damaged("The database has an entry that is not a key of etcd.") from None
+    # The numbers are those of KeyValue in api/mvccpb/kv.proto.
+    return KeyValue(
+        key=fields.get(1, b""),
+        create_revision=fields.get(2, 0),
+        mod_revision=fields.get(3, 0),
+        version=fields.get(4, 0),
+        value=fields.get(5, b""),
+        lease=fields.get(6, 0),
+    )
 
 
 class _History:

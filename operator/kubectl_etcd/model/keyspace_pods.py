@@ -1,12 +1,14 @@
-"""Builds the temporary pods of `kubectl etcd usage`. The values of the keys never leave them."""
+"""Builds the temporary pods that read the keys of a snapshot: for `usage`, `get`, `history` and `snapshot`."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from pydantic import TypeAdapter
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import HelpersStatus
+from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import (
     AGENT_USER,
     ETCD_CLIENT_PATH,
@@ -15,8 +17,9 @@ from etcd_operator.core.backup.store_access import (
     with_identity,
 )
 from etcd_operator.core.backup.store_pod import StoreTask
-from etcd_operator.core.helper.pod import Purpose, helper_pod, with_pull_secrets
+from etcd_operator.core.helper.pod import IDLE_COMMAND, Purpose, helper_pod, with_pull_secrets
 from etcd_operator.core.helper.settings import apply_settings, helper_settings
+from etcd_operator.core.history.protocol import ReadTask
 from etcd_operator.core.keyspace.container import keyspace_container
 from etcd_operator.core.keyspace.usage import UsageTask
 from etcd_operator.core.kube.names import Manifest, etcdctl_labels
@@ -25,7 +28,7 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.members import has_client_tls
 
 #: Ends a pod that hangs, or whose plugin was killed.
-_DEADLINE_SECONDS = 3600
+_DEADLINE_SECONDS, _READER_DEADLINE_SECONDS = 3600, 6 * 3600
 
 
 def known_prefixes(cluster: EtcdCluster | None) -> tuple[str, ...]:
@@ -60,14 +63,20 @@ def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus) -> Manifes
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class _BackupUsagePod(StoreTask):
-    task: UsageTask
+class _KeyspacePod(StoreTask):
+    task: UsageTask | ReadTask
     identity: str | None
 
     def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
-        access = with_identity(access, self.identity) if self.identity else access
-        access, container = keyspace_container(access, image, "usage", _encode(self.task))
+        access = with_identity(access, self.identity, optional=True) if self.identity else access
+        access, container = keyspace_container(access, image, self.arguments[0], _encode(self.task))
+        if isinstance(self.task, ReadTask):
+            container["command"] = list(IDLE_COMMAND)
         return access, [container]
+
+    def build(self, agent: HelpersStatus) -> tuple[Manifest, Manifest | None]:
+        pod = self.build_pod(agent.image, {}, activeDeadlineSeconds=self.deadline_seconds)
+        return with_pull_secrets(pod, agent.pull_secrets), self.build_policy({})
 
 
 def backup_pod(
@@ -75,19 +84,40 @@ def backup_pod(
 ) -> tuple[Manifest, Manifest | None]:
     """Build the pod that measures a backup, and its NetworkPolicy."""
     spec = cluster.spec if cluster else EtcdClusterSpec()
-    task = _BackupUsagePod(
+    return _KeyspacePod(
         name=name,
         store=backup.location.store,
         backup=backup.location.stored_name,
         arguments=("usage",),
         settings=helper_settings(spec),
         network=spec.network,
+        deadline_seconds=_DEADLINE_SECONDS,
         task=UsageTask(prefixes=known_prefixes(cluster)),
         identity=identity_secret,
-    )
-    pod = task.build_pod(agent.image, {}, activeDeadlineSeconds=_DEADLINE_SECONDS)
-    return with_pull_secrets(pod, agent.pull_secrets), task.build_policy({})
+    ).build(agent)
 
 
-def _encode(task: UsageTask) -> str:
-    return TypeAdapter(UsageTask).dump_json(task).decode()
+def reader_pod(
+    name: str,
+    store: Store,
+    task: ReadTask,
+    cluster: EtcdCluster | None,
+    agent: HelpersStatus,
+    identity_secret: str | None,
+) -> tuple[Manifest, Manifest | None]:
+    """Build an idle pod in which the agent's `read` command can run the task, and its NetworkPolicy."""
+    spec = cluster.spec if cluster else EtcdClusterSpec()
+    return _KeyspacePod(
+        name=name,
+        store=store,
+        arguments=("read",),
+        settings=helper_settings(spec),
+        network=spec.network,
+        deadline_seconds=_READER_DEADLINE_SECONDS,
+        task=task,
+        identity=identity_secret,
+    ).build(agent)
+
+
+def _encode(task: UsageTask | ReadTask) -> str:
+    return TypeAdapter[Any](type(task)).dump_json(task).decode()

@@ -1,0 +1,1 @@
+"""The program that reads a store for `kubectl etcd get`, `history` and `snapshot`."""

@@ -1,0 +1,213 @@
+"""Print past values from a store for the plugin. `core.history.protocol` has the task and the format."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import asdict, dataclass, field, replace
+from datetime import datetime, timedelta
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final, cast
+
+from pydantic import TypeAdapter
+
+from etcd_operator.agent.catalog.selection import find_point
+from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.continuous.merging import MergeTarget
+from etcd_operator.agent.history.segments import SegmentScan
+from etcd_operator.agent.restore.fetch import check_node_space, fetch
+from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.catalog import read_catalog
+from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.interface import BackupStore
+from etcd_operator.core.catalog.listing import Catalog
+from etcd_operator.core.catalog.selection import Point
+from etcd_operator.core.continuous.windows import Base
+from etcd_operator.core.helper.protocol import SCRATCH_SNAPSHOT, TASK_VARIABLE, ErrorCode
+from etcd_operator.core.history.activity import ActivityCounter
+from etcd_operator.core.history.keys import KeyFilter
+from etcd_operator.core.history.period import find_last_point, split_period
+from etcd_operator.core.history.protocol import (
+    FileBlock,
+    Gap,
+    Message,
+    Position,
+    ProgressUpdate,
+    ReadTask,
+    Write,
+    format_message,
+)
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import list_names
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
+
+_BLOCK_BYTES: Final = 2**20
+_PROGRESS_INTERVAL_SECONDS: Final = 1.0
+#: An object that is deleted during the period can have been marked for deletion this much earlier.
+_DELETION_LOOKBACK: Final = timedelta(minutes=10)
+
+
+async def main(folder: Path) -> None:
+    """Run the task in the environment. `folder` receives a snapshot, and the caller deletes it. Raises `AgentError`."""
+    task = TypeAdapter(ReadTask).validate_json(os.environ[TASK_VARIABLE])
+    store = cast(BackupStore, _ReadOnlyStore(open_store(os.environ)))
+    progress = Progress()
+    reporter = asyncio.create_task(_report(progress))
+    try:
+        catalog = await read_catalog(store)
+        await _Reader(task, store, catalog, folder / SCRATCH_SNAPSHOT, progress).run()
+    finally:
+        reporter.cancel()
+
+
+class _ReadOnlyStore:
+    """A replay marks a damaged segment in the store. A command that only reads must not."""
+
+    def __init__(self, store: BackupStore) -> None:
+        self._store = store
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._store, name)
+
+    async def put(self, name: str, content: bytes) -> None:
+        raise StoreError("The store is open only for reading.")
+
+
+async def _report(progress: Progress) -> None:
+    while True:
+        _send(ProgressUpdate(**asdict(progress)))
+        await asyncio.sleep(_PROGRESS_INTERVAL_SECONDS)
+
+
+def _send(message: Message) -> None:
+    print(format_message(message), flush=True)
+
+
+@dataclass
+class _Reader:
+    task: ReadTask
+    store: BackupStore
+    catalog: Catalog
+    path: Path
+    progress: Progress
+    keys: KeyFilter = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.keys = KeyFilter(self.task.selection, self.task.known_prefixes)
+
+    async def run(self) -> None:
+        views = {
+            "snapshot": self._send_snapshot,
+            "keys": self._send_keys,
+            "writes": self._send_writes,
+            "activity": self._send_activity,
+        }
+        try:
+            await views[self.task.view]()
+        except InvalidSnapshotError as error:
+            raise AgentError(error.code, str(error)) from None
+        except AgentError as error:
+            if error.code is not ErrorCode.DECRYPTION_KEY_MISSING:
+                raise
+            # The usual message names the fields of an EtcdRestore. The plugin adds the flag to use.
+            bases = self.task.query.part_of(self.catalog).bases
+            recipients = list_names(sorted({key for base in bases for key in base.recipients}), limit=3)
+            message = f"No private key was provided that can decrypt the data. The store's recipients are {recipients}."
+            raise AgentError(error.code, message) from None
+
+    async def _send_snapshot(self) -> None:
+        point = await self._find_point()
+        await self._fetch(point)
+        self.progress.begin("Saving", self.path.stat().st_size)
+        with self.path.open("rb") as file:
+            while data := await asyncio.to_thread(file.read, _BLOCK_BYTES):
+                _send(FileBlock(data=data))
+                self.progress.done += len(data)
+        _send(self._position(point))
+
+    async def _send_keys(self) -> None:
+        point = await self._find_point()
+        async with self._read_keys_at(point) as writes:
+            for write in writes:
+                _send(write)
+        _send(self._position(point))
+
+    async def _send_writes(self) -> None:
+        for part in await self._split_period():
+            start = _start_of(part)
+            async with self._read_keys_at(start) as base_writes:
+                for write in base_writes:
+                    _send(replace(write, is_base_backup=True))
+            _send(replace(self._position(start), is_base_backup=True))
+            async for writes in SegmentScan(part, self.keys, self.keys.may_occur_in).read(self.store, self.progress):
+                for write in writes:
+                    if self.keys.selects(write.key):
+                        _send(write)
+            _send(self._position(part))
+
+    async def _send_activity(self) -> None:
+        if not self.task.query.part_of(self.catalog).recording.spans:
+            message = "The store has no continuous backup. Name an object or a prefix to compare it between backups."
+            raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message)
+        parts = await self._split_period()
+        first = _start_of(parts[0])
+        async with self._read_keys_at(first):
+            pass  # Only the keys of a backup show the prefixes of the API servers.
+        start = max(first.time, self.task.since or first.time)
+        counter = ActivityCounter(self.keys, start, max(start, parts[-1].time))
+        for part in parts:
+            scan = SegmentScan(part, self.keys, lambda _: True, since=start - _DELETION_LOOKBACK)
+            async for writes in scan.read(self.store, self.progress):
+                await asyncio.to_thread(counter.add_all, writes)
+        _send(counter.summarize(parts[-1].cluster_key, self._find_gaps(parts, start)))
+
+    def _find_gaps(self, parts: Sequence[Point], start: datetime) -> list[Gap]:
+        pairs = ((self._position(earlier), self._position(_start_of(later))) for earlier, later in pairwise(parts))
+        return [Gap.between(earlier, later) for earlier, later in pairs if later.time > start]
+
+    async def _split_period(self) -> list[Point]:
+        query, since = self.task.query, self.task.since
+        end = find_last_point(self.catalog, query) or await self._find_point()
+        if since and end.time < since:
+            message = f"The data ends at {timestamp(end.time)}, before the period starts. Pass an earlier --since."
+            raise AgentError(ErrorCode.INVALID_ARGUMENT, message)
+        return split_period(self.catalog, query, since, end)
+
+    async def _find_point(self) -> Point:
+        return await find_point(self.task.query, self.store, self.catalog)
+
+    async def _fetch(self, point: Point) -> None:
+        def check_space(size_bytes: int) -> None:
+            if self.task.shares_node_disk:
+                check_node_space(self.path.parent, size_bytes, copies=1)
+
+        self.path.unlink(missing_ok=True)
+        check_space(point.base.snapshot_bytes)
+        target = MergeTarget(revision=point.revision or 0, check_size=check_space) if point.needs_replay else None
+        await fetch(self.store, point.base.name, self.path, self.progress, target)
+
+    @asynccontextmanager
+    async def _read_keys_at(self, point: Point) -> AsyncIterator[Iterator[Write]]:
+        await self._fetch(point)
+        self.progress.begin("Indexing")
+        with self.path.open("rb") as file:
+            yield await asyncio.to_thread(self.keys.read_keys, file, self.progress.update)
+
+    def _position(self, point: Point) -> Position:
+        catalog = self.task.query.part_of(self.catalog)
+        revisions = [span.last_revision for span in catalog.recording.spans]
+        revisions += [manifest.latest_revision for manifest in catalog.manifests]
+        return Position(
+            cluster=point.cluster_key,
+            timeline_id=point.timeline_id,
+            revision=point.revision or point.base.revision,
+            time=point.time,
+            highest_revision=max(revisions, default=0),
+            note=point.note,
+        )
+
+
+def _start_of(part: Point) -> Point:
+    return Point(base=part.base, revision=part.base.revision, time=Base.of(part.base).started_at)

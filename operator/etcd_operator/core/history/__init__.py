@@ -1,0 +1,1 @@
+"""Reads past values of keys from backups and segments, for `kubectl etcd get`, `history` and `snapshot`."""

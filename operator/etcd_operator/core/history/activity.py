@@ -1,0 +1,186 @@
+"""Counts the writes of a period, and finds mass deletions. Memory grows with the period, not with the writes."""
+
+import heapq
+import math
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from etcd_operator.core.history.keys import KeyFilter
+from etcd_operator.core.history.protocol import Activity, Counts, Gap, MassDeletion, Write
+from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, leading_segments, printable
+from etcd_operator.core.keyspace.objects import read_object
+
+MAX_INTERVALS: Final = 24
+MAX_LISTED: Final = 10
+MAX_MASS_DELETIONS: Final = 3
+MIN_MASS_DELETION_KEYS: Final = 5
+#: Deletions with a longer pause between them are unrelated. kubectl and controllers send several requests per second.
+_MAX_PAUSE_SECONDS: Final = 5
+_INTERVAL_SECONDS: Final = (1, 5, 15, 30, 60, 120, 300, 600, 1800, 3600, 3 * 3600, 6 * 3600, 12 * 3600)
+_DAY_SECONDS: Final = 24 * 3600
+#: Kubernetes writes these all the time. The last two are the leases of kube-apiserver's endpoint reconcilers.
+_HEARTBEAT_RESOURCES: Final = frozenset({"events", "leases", "masterleases", "peerserverleases"})
+#: kube-apiserver writes this key for each compaction.
+_COMPACTION_KEY: Final = b"compact_rev_key"
+
+
+class _Start(NamedTuple):
+    """The write with which a deletion began. `second` is the last whole second before it, in Unix time."""
+
+    revision: int
+    second: int
+    is_time_exact: bool
+
+
+@dataclass(slots=True)
+class _Deletions:
+    """The keys whose deletion began in one second."""
+
+    start: _Start
+    resources: Counter[str] = field(default_factory=Counter)
+    namespaces: Counter[str] = field(default_factory=Counter)
+
+
+class ActivityCounter:
+    """Takes all recorded writes in their order, and counts the selected ones from `start` to `end`."""
+
+    def __init__(self, keys: KeyFilter, start: datetime, end: datetime) -> None:
+        self._keys = keys
+        self._start = start
+        self._end = end
+        self._step_seconds = _choose_interval_seconds((end - start).total_seconds())
+        self._intervals: defaultdict[int, Counts] = defaultdict(Counts)
+        self._resources: defaultdict[str, Counts] = defaultdict(Counts)
+        self._namespaces: defaultdict[str, Counts] = defaultdict(Counts)
+        self._heartbeats = 0
+        self._deletions: dict[int, _Deletions] = {}
+        #: The objects that have a `deletionTimestamp`. If one was restored with it, Kubernetes would delete it again.
+        self._terminating: dict[bytes, _Start] = {}
+
+    def add_all(self, writes: Iterable[Write]) -> None:
+        for write in writes:
+            self._add(write)
+
+    def _add(self, write: Write) -> None:
+        assert write.time is not None, "a recorded write has a time"
+        is_counted = write.time >= self._start and self._keys.selects(write.key)
+        if _is_heartbeat(write) and not (is_counted and self._keys.selection.resources):
+            self._heartbeats += is_counted
+            return
+        now = _Start(write.revision, math.ceil(write.time.timestamp()) - 1, write.is_time_exact)
+        if is_counted:
+            self._count(write, now)
+        if write.value is None:
+            self._terminating.pop(write.key, None)
+        elif write.location and write.version > 1 and write.key not in self._terminating:
+            stored = read_object(write.value)
+            if stored and stored.deleted_at:
+                self._terminating[write.key] = now
+
+    def _count(self, write: Write, now: _Start) -> None:
+        resource, namespace = _group_names(write)
+        # Clock skew between recorders must not put a write outside the chart.
+        interval = min(now.second, int(self._end.timestamp())) // self._step_seconds
+        for counts in (self._intervals[interval], self._resources[resource], self._namespaces[namespace]):
+            if write.value is None:
+                counts.deleted += 1
+            elif write.version == 1:
+                counts.created += 1
+            else:
+                counts.updated += 1
+        if write.value is None:
+            start = self._find_start(write, now)
+            deletions = self._deletions.setdefault(start.second, _Deletions(start))
+            deletions.start = min(deletions.start, start)
+            deletions.resources[resource] += 1
+            deletions.namespaces[namespace] += 1
+
+    def _find_start(self, deletion: Write, now: _Start) -> _Start:
+        """A deletion began when the object, its Namespace or its CRD was marked for deletion."""
+        keys = (deletion.key, *(deletion.location.containers if deletion.location else ()))
+        return min(self._terminating.get(key, now) for key in keys)
+
+    def summarize(self, cluster: str, gaps: Sequence[Gap]) -> Activity:
+        step = self._step_seconds
+        indexes = range(int(self._start.timestamp()) // step, int(self._end.timestamp()) // step + 1)
+        return Activity(
+            cluster=cluster,
+            start=self._start,
+            end=self._end,
+            interval_seconds=step,
+            intervals={datetime.fromtimestamp(index * step, UTC): self._intervals[index] for index in indexes},
+            resources=_busiest(self._resources),
+            namespaces=_busiest(self._namespaces),
+            mass_deletions=_find_mass_deletions(self._deletions, int((self._end - self._start).total_seconds())),
+            gaps=list(gaps),
+            heartbeats=self._heartbeats,
+        )
+
+
+def _choose_interval_seconds(period_seconds: float) -> int:
+    least = period_seconds / MAX_INTERVALS
+    whole_days = math.ceil(least / _DAY_SECONDS) * _DAY_SECONDS
+    return next((seconds for seconds in _INTERVAL_SECONDS if seconds >= least), whole_days)
+
+
+def _is_heartbeat(write: Write) -> bool:
+    return write.location.resource in _HEARTBEAT_RESOURCES if write.location else write.key == _COMPACTION_KEY
+
+
+def _group_names(write: Write) -> tuple[str, str]:
+    """Return the resource and the namespace, which can be "". A namespace names an unusual API server prefix."""
+    if write.location is None:
+        return printable(leading_segments(write.key, 2)) or "other keys", ""
+    prefix, resource, namespace = write.location
+    if namespace and prefix != DEFAULT_KEY_PREFIX:
+        return resource, f"{namespace} under {printable(prefix)}"
+    return resource, namespace
+
+
+def _busiest(groups: Mapping[str, Counts]) -> dict[str, Counts]:
+    named = (group for group in groups.items() if group[0])
+    return dict(heapq.nlargest(MAX_LISTED, named, key=lambda group: group[1].total))
+
+
+def _find_mass_deletions(deletions: Mapping[int, _Deletions], period_seconds: int) -> list[MassDeletion]:
+    """Return the largest runs of seconds with more deletions than usual, oldest first."""
+    threshold = 2 * _median_per_second(deletions, period_seconds)
+    runs: list[list[int]] = []
+    for second in sorted(second for second, item in deletions.items() if item.resources.total() > threshold):
+        if runs and second - runs[-1][-1] <= _MAX_PAUSE_SECONDS:
+            runs[-1].append(second)
+        else:
+            runs.append([second])
+    # A run can begin at the very end of a second, which then has too few deletions to stand out.
+    joined = (
+        _join([deletions[second] for second in range(run[0] - 1, run[-1] + 1) if second in deletions]) for run in runs
+    )
+    large = (deletion for deletion in joined if deletion.keys >= MIN_MASS_DELETION_KEYS)
+    largest = heapq.nlargest(MAX_MASS_DELETIONS, large, key=lambda deletion: deletion.keys)
+    return sorted(largest, key=lambda deletion: deletion.revision_before)
+
+
+def _median_per_second(deletions: Mapping[int, _Deletions], period_seconds: int) -> int:
+    counts = sorted((item.resources.total() for item in deletions.values()), reverse=True)
+    middle = period_seconds // 2 + 1
+    return counts[middle] if middle < len(counts) else 0
+
+
+def _join(seconds: Sequence[_Deletions]) -> MassDeletion:
+    start = min(item.start for item in seconds)
+    resources: Counter[str] = Counter()
+    namespaces: Counter[str] = Counter()
+    for item in seconds:
+        resources.update(item.resources)
+        namespaces.update(item.namespaces)
+    del namespaces[""]
+    return MassDeletion(
+        keys=resources.total(),
+        revision_before=start.revision - 1,
+        time_before=datetime.fromtimestamp(start.second, UTC) if start.is_time_exact else None,
+        resources=dict(resources.most_common(MAX_LISTED)),
+        namespaces=dict(namespaces.most_common(MAX_LISTED)),
+    )

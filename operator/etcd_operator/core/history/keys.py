@@ -1,0 +1,96 @@
+"""Finds the keys of a selection in a snapshot or in recorded writes. Unlike an undelete, it adds no dependents."""
+
+from collections.abc import Callable, Iterable, Iterator
+from typing import BinaryIO, Final
+
+from etcd_operator.core.etcd.model import KeyValue
+from etcd_operator.core.history.protocol import Write
+from etcd_operator.core.keyspace.layout import NAMESPACES, SYSTEM_NAMESPACE_KEY, KeyLayout, Location, name_of
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.snapshot.bbolt import Database
+from etcd_operator.core.snapshot.database import CurrentKeys, decode_key_value, main_revision, read_writes
+from etcd_operator.core.undelete.resources import is_resource
+
+_API_SERVER_SUFFIX: Final = b"/" + SYSTEM_NAMESPACE_KEY
+
+
+def is_match(reference: str, location: Location, key: bytes) -> bool:
+    """Whether TYPE or TYPE/NAME refers to the object at this key, in any namespace."""
+    resource, _, name = reference.partition("/")
+    return (not name or name_of(key) == name) and is_resource(location.resource, resource)
+
+
+class KeyFilter:
+    """Decides which keys are selected. It learns the prefixes of API servers from the keys that it is shown.
+
+    Args:
+        known_prefixes: See `ReadTask`.
+    """
+
+    def __init__(self, selection: Selection, known_prefixes: Iterable[str] = ()) -> None:
+        self.selection = selection
+        self._layout = KeyLayout((), map(str.encode, known_prefixes))
+        if selection.objects and not selection.resources:
+            parts = [f"/{reference.partition('/')[2]}" for reference in selection.objects]
+        else:
+            parts = [selection.prefix.removesuffix("/")]
+        self._key_parts = (_API_SERVER_SUFFIX, *map(str.encode, parts))
+
+    def may_occur_in(self, encoded_events: bytes) -> bool:
+        """Whether serialized events can have a key that matters. This is much faster than parsing them."""
+        return any(part in encoded_events for part in self._key_parts)
+
+    def learn(self, key: bytes) -> None:
+        if key.endswith(_API_SERVER_SUFFIX):
+            self._layout = KeyLayout([key], self._layout.prefixes)
+
+    def locate(self, key: bytes) -> Location | None:
+        return self._layout.locate(key)
+
+    def selects(self, key: bytes) -> bool:
+        """Without namespaces, objects and resources are selected in all namespaces."""
+        selection = self.selection
+        if selection.prefix and not selection.has_key(key):
+            return False
+        if not selection.selects_objects:
+            return True
+        location = self.locate(key)
+        if location is None:
+            return False
+        if references := (*selection.objects, *selection.resources):
+            is_in_scope = not selection.namespaces or location.namespace in ("", *selection.namespaces)
+            return is_in_scope and any(is_match(reference, location, key) for reference in references)
+        namespace = name_of(key) if location.resource == NAMESPACES else location.namespace
+        return namespace in selection.namespaces
+
+    def read_keys(self, snapshot: BinaryIO, on_progress: Callable[[int, int], None]) -> Iterator[Write]:
+        """Index an uncompressed snapshot, and return the last put of each selected key, in the order of the keys.
+
+        Raises:
+            InvalidSnapshotError: Also during the iteration.
+        """
+        current = CurrentKeys(snapshot, on_progress)
+        for key in current:
+            self.learn(key)
+        return (self._write_of(current[key]) for key in sorted(filter(self.selects, current)))
+
+    def read_uncompacted_writes(self, snapshot: BinaryIO) -> Iterator[Write]:
+        """Yield the selected writes that a snapshot still has, oldest first. Raises `InvalidSnapshotError`."""
+        for key, _, _ in read_writes(Database(snapshot)):
+            self.learn(key)
+        database = Database(snapshot)
+        for key, is_deletion, entry in read_writes(database):
+            if not self.selects(key):
+                continue
+            if is_deletion:
+                yield Write(
+                    key=key, value=None, revision=main_revision(entry.key), version=0, location=self.locate(key)
+                )
+            else:
+                yield self._write_of(decode_key_value(database.read_value(entry)))
+
+    def _write_of(self, pair: KeyValue) -> Write:
+        location = self.locate(pair.key)
+        return Write(
+            key=pair.key, value=pair.value, revision=pair.mod_revision, version=pair.version, location=location
+        )

@@ -1,0 +1,63 @@
+"""Chooses the base backups and the revisions that show what happened to a cluster during a period."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from etcd_operator.core.backup.metadata import BackupManifest
+from etcd_operator.core.catalog.listing import Catalog, timeline_of_backup
+from etcd_operator.core.catalog.selection import Point, Query, point_at
+from etcd_operator.core.catalog.timelines import Timeline, Timelines
+from etcd_operator.core.continuous.windows import Base, Target
+
+
+def find_last_point(catalog: Catalog, query: Query) -> Point | None:
+    """Return the last point of the only head, or None if `select` must choose or refuse.
+
+    `select` refuses the latest point after a mass deletion. That is when users need the history most.
+    """
+    catalog = query.part_of(catalog)
+    timelines = Timelines.of(catalog, query.cluster)
+    heads = timelines.heads()
+    if query.name or query.target != Target() or len(heads) != 1:
+        return None
+    bases = catalog.of_timeline(heads[0].name).bases or _earlier_bases(catalog, timelines, heads[0].cluster)
+    return point_at(catalog, bases[-1], catalog.reach(bases[-1])) if bases else None
+
+
+def split_period(catalog: Catalog, query: Query, since: datetime | None, end: Point) -> list[Point]:
+    """Return the parts of the period, oldest first. Each is a base backup, and the revision to read up to.
+
+    A gap in the continuous backup separates two parts. So does a restore, because the period includes the cluster's
+    earlier timelines with the writes that the restore discarded.
+    """
+    catalog = query.part_of(catalog)
+    bases = _bases_until(catalog, Timelines.of(catalog, query.cluster), end)
+    preceding = [index for index, base in enumerate(bases) if since and Base.of(base).usable_from <= since]
+    parts: list[Point] = []
+    for base in bases[max(preceding, default=0) :]:
+        if parts and _includes(parts[-1], base):
+            continue
+        parts.append(point_at(catalog, base, catalog.reach(base)))
+    if end.branch is None and end.revision is not None:
+        parts[-1] = replace(end, base=parts[-1].base)
+    return parts
+
+
+def _bases_until(catalog: Catalog, timelines: Timelines, end: Point) -> list[BackupManifest]:
+    own_timeline = catalog.of_timeline(timeline_of_backup(end.base))
+    own = [base for base in own_timeline.bases if base.revision < end.base.revision] + [end.base]
+    earlier = _earlier_bases(catalog, timelines, end.base.cluster_key)
+    return [*(base for base in earlier if base.started_at < own[0].started_at and base not in own_timeline.bases), *own]
+
+
+def _earlier_bases(catalog: Catalog, timelines: Timelines, cluster: str) -> list[BackupManifest]:
+    """Return the base backups of the cluster's timelines that have ended."""
+    ended: Sequence[Timeline] = [timeline for timeline in timelines.all if timelines.has_ended(timeline)]
+    names = {timeline.name for timeline in ended if timeline.cluster == cluster}
+    return [base for base in catalog.bases if timeline_of_backup(base) in names]
+
+
+def _includes(part: Point, base: BackupManifest) -> bool:
+    is_same_timeline = timeline_of_backup(part.base) == timeline_of_backup(base)
+    return is_same_timeline and base.revision <= (part.revision or 0)

@@ -1,0 +1,201 @@
+"""The task of the agent's `read` command, and the messages that it prints for the kubectl plugin.
+
+A message is one line: the name of its type, a space, and its fields in JSON. Messages contain the values of keys, so
+the command must run through `kubectl exec` or as a local process, and never as a container's main process.
+"""
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import cache
+from typing import Any, Final, Literal, get_args
+
+from pydantic import ConfigDict, TypeAdapter
+from pydantic.alias_generators import to_camel
+
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.keyspace.layout import Location
+from etcd_operator.core.keyspace.selection import Selection
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReadTask:
+    """What to read.
+
+    Attributes:
+        view: Determines the messages, apart from `ProgressUpdate`:
+            snapshot: `FileBlock`s, then a `Position`.
+            keys: A `Write` for each selected key, then a `Position`.
+            writes: The same for a base backup, then a `Write` for each recorded change, then a `Position`. This
+                sequence repeats after each gap in the continuous backup.
+            activity: One `Activity`.
+        query: The recovery point. For writes and activity, it is the end of the period.
+        since: The start of the period. Writes begin earlier, at a base backup.
+        known_prefixes: Key prefixes that API servers are known to use, each with a final slash.
+        shares_node_disk: The temporary files are on a node's disk, whose kubelet evicts pods if it fills up.
+    """
+
+    view: Literal["snapshot", "keys", "writes", "activity"]
+    query: Query = field(default_factory=Query)
+    selection: Selection = field(default_factory=Selection)
+    since: datetime | None = None
+    known_prefixes: tuple[str, ...] = ()
+    shares_node_disk: bool = False
+
+
+class _Message:
+    __slots__ = ()
+    __pydantic_config__ = ConfigDict(
+        alias_generator=to_camel, serialize_by_alias=True, ser_json_bytes="base64", val_json_bytes="base64"
+    )
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ProgressUpdate(_Message):
+    """See `agent.common.progress`. It is sent every second, so silence means that the connection is lost."""
+
+    phase: str
+    done: int
+    total: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FileBlock(_Message):
+    """The next bytes of a snapshot file."""
+
+    data: bytes
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Write(_Message):
+    """A put or a deletion of one key.
+
+    Attributes:
+        value: None for a deletion.
+        version: etcd's count of the puts since the key was created. It is 1 for a creation.
+        location: None if no API server uses the key.
+        time: When the recorder received the write, or None if it is from a snapshot.
+        is_time_exact: Otherwise, the recorder was catching up, and the write is older than `time`.
+        is_base_backup: It is a key's last put in the base backup of the next `Position`.
+    """
+
+    key: bytes
+    value: bytes | None
+    revision: int
+    version: int
+    location: Location | None = None
+    time: datetime | None = None
+    is_time_exact: bool = False
+    is_base_backup: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Position(_Message):
+    """The point in a timeline that the preceding messages have reached.
+
+    Attributes:
+        cluster: "NAMESPACE/NAME" of the timeline's EtcdCluster.
+        is_base_backup: It is the position of a base backup, and recorded writes can follow.
+        highest_revision: The highest revision of the cluster that the store knows of.
+        note: See `Point.note`.
+    """
+
+    cluster: str
+    timeline_id: str
+    revision: int
+    time: datetime
+    is_base_backup: bool = False
+    highest_revision: int = 0
+    note: str = ""
+
+
+@dataclass(kw_only=True, slots=True)
+class Counts(_Message):
+    """Numbers of writes."""
+
+    created: int = 0
+    updated: int = 0
+    deleted: int = 0
+
+    @property
+    def total(self) -> int:
+        return self.created + self.updated + self.deleted
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Gap(_Message):
+    """A period whose writes were not recorded. `new_timeline_id` is set if another timeline follows, or else ""."""
+
+    start: datetime
+    end: datetime
+    new_timeline_id: str = ""
+
+    @classmethod
+    def between(cls, earlier: Position, later: Position) -> "Gap":
+        new_timeline_id = "" if later.timeline_id == earlier.timeline_id else later.timeline_id
+        return cls(start=earlier.time, end=later.time, new_timeline_id=new_timeline_id)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MassDeletion(_Message):
+    """Many deletions in quick succession.
+
+    Attributes:
+        revision_before: The last revision before any of the objects was marked for deletion.
+        time_before: The last whole second before that, or None if the recorder was catching up.
+        resources, namespaces: The numbers of deleted keys by name, largest first.
+    """
+
+    keys: int
+    revision_before: int
+    time_before: datetime | None
+    resources: dict[str, int]
+    namespaces: dict[str, int]
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Activity(_Message):
+    """The writes of a period, without their values. It is the output of `kubectl etcd history -o json`.
+
+    Attributes:
+        intervals: By their start. Each is `interval_seconds` long.
+        resources, namespaces: Those with the most writes, largest first. For an application's keys, a resource is the
+            start of their path.
+        heartbeats: The number of writes to Leases, Events and the like, which no other field counts.
+    """
+
+    cluster: str
+    start: datetime
+    end: datetime
+    interval_seconds: int
+    intervals: dict[datetime, Counts]
+    resources: dict[str, Counts]
+    namespaces: dict[str, Counts]
+    mass_deletions: list[MassDeletion]
+    gaps: list[Gap]
+    heartbeats: int
+
+
+Message = ProgressUpdate | FileBlock | Write | Position | Activity
+_MESSAGE_TYPES: Final = {kind.__name__.encode(): kind for kind in get_args(Message)}
+
+
+@cache
+def _adapter(kind: type) -> TypeAdapter[Any]:
+    return TypeAdapter(kind)
+
+
+def as_document(message: Activity | Gap) -> dict[str, Any]:
+    """Return the fields as JSON values, with names in camel case."""
+    return dict(_adapter(type(message)).dump_python(message, mode="json"))
+
+
+def format_message(message: Message) -> str:
+    """Return the message's line, without the line break."""
+    return f"{type(message).__name__} {_adapter(type(message)).dump_json(message).decode()}"
+
+
+def parse_message(line: bytes) -> Message | None:
+    """Return None for any other output of the agent. Raises ValueError if the message is truncated."""
+    name, _, fields = line.partition(b" ")
+    kind = _MESSAGE_TYPES.get(name)
+    return _adapter(kind).validate_json(fields) if kind else None

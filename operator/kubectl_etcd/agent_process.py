@@ -1,0 +1,124 @@
+"""Runs an agent command whose output the plugin reads: on this computer, or through `kubectl exec`."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Generator, Mapping, Sequence
+from contextlib import nullcontext
+from pathlib import Path
+
+from etcd_operator.api.store import Store
+from etcd_operator.core.backup.encryption import parse_identities
+from etcd_operator.core.backup.store_access import local_store_settings, store_url
+from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, STORE_VARIABLE, Failed, parse_result
+from etcd_operator.core.keyspace.layout import printable
+from etcd_operator.core.problem import sentences
+from kubectl_etcd.cluster.kubectl import KubectlError, kill_after
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import read_store
+
+#: -P keeps the working directory out of the module search path.
+LOCAL_AGENT = (sys.executable, "-P", "-m", "etcd_operator.agent")
+#: The agent also prints its result.
+NO_RESULT_FILE = "--result=/dev/null"
+
+
+class AgentFailedError(CommandError):
+    """The agent reported a failure. `code` is an `ErrorCode`."""
+
+    def __init__(self, failure: Failed) -> None:
+        super().__init__(printable(failure.message.encode(), limit=None))
+        self.code = failure.code
+
+
+def read_output(
+    command: Sequence[str], *, environment: Mapping[str, str] | None = None, stall_seconds: float | None = None
+) -> Generator[bytes, None, None]:
+    """Yield the lines that the agent prints before its result. Closing the generator kills the process.
+
+    The exit code is ignored, because kubectl's can be 0 after a lost connection.
+
+    Raises:
+        CommandError: The agent failed, or printed no result.
+    """
+    with (
+        tempfile.TemporaryFile("w+", errors="replace") as errors,
+        subprocess.Popen(
+            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors
+        ) as process,
+    ):
+        assert process.stdout is not None
+        try:
+            while True:
+                with kill_after(process, stall_seconds) if stall_seconds else nullcontext():
+                    line = process.stdout.readline()
+                if not line.endswith(b"\n"):
+                    break
+                result = parse_result(line.decode(errors="replace")) if line.startswith(b"{") else None
+                if isinstance(result, Failed):
+                    raise AgentFailedError(result)
+                if result:
+                    return
+                yield line
+        finally:
+            process.kill()
+        errors.seek(0)
+        text = errors.read()
+    cause = str(KubectlError(text)) if text.strip() else "The connection was lost, or the process was killed."
+    raise CommandError(sentences("The store was read only in part.", cause))
+
+
+def local_environment(store_path: Path) -> tuple[dict[str, str], str]:
+    """Return the environment of an agent that uses the user's own credentials, and the store's URL.
+
+    Args:
+        store_path: A file with the value of spec.store, or a directory with the files of a store.
+
+    Raises:
+        CommandError: The store is invalid, or no credentials were found.
+    """
+    if store_path.is_dir():
+        settings = {"kind": "volume", "folder": str(store_path.resolve())}
+        return {**os.environ, STORE_VARIABLE: json.dumps(settings)}, f"{store_path}/"
+    store = read_store(store_path)
+    if store.volume:
+        raise CommandError("--local cannot read a PVC. Copy its files to a directory, and pass that as --store.")
+    return {**os.environ, **_aws_credentials(store), STORE_VARIABLE: local_store_settings(store)}, store_url(store)
+
+
+def _aws_credentials(store: Store) -> dict[str, str]:
+    """Find the credentials as the AWS CLI does. The agent's library reads neither profiles nor SSO logins."""
+    if store.s3 is None:
+        return {}
+    from botocore.exceptions import BotoCoreError, ClientError
+    from botocore.session import Session
+
+    try:
+        found = Session().get_credentials()
+        credentials = found.get_frozen_credentials() if found else None
+    except (BotoCoreError, ClientError) as error:
+        raise CommandError(f"Cannot load the AWS credentials: {error}") from None
+    if credentials is None:
+        raise CommandError(
+            "No AWS credentials were found. Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
+        )
+    return {
+        "AWS_ACCESS_KEY_ID": credentials.access_key,
+        "AWS_SECRET_ACCESS_KEY": credentials.secret_key,
+        "AWS_SESSION_TOKEN": credentials.token or "",
+    }
+
+
+def link_identity(identity_file: Path, folder: Path) -> dict[str, str]:
+    """Link an age key file into a new folder, as if a Secret were mounted. Return the agent's variable for it.
+
+    Raises:
+        CommandError: The file has no private key.
+    """
+    if not (identity_file.is_file() and parse_identities([identity_file.read_bytes()])):
+        raise CommandError(f"{identity_file} is not a file with an age private key, as age-keygen writes it.")
+    folder.mkdir()
+    (folder / "key").symlink_to(identity_file.resolve())
+    return {IDENTITY_VARIABLE: json.dumps({"folder": str(folder), "secret": identity_file.name})}

@@ -1,0 +1,117 @@
+"""Runs the agent's `read` command for `get`, `history` and `snapshot`, in a temporary pod or with --local."""
+
+import secrets
+import sys
+import tempfile
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from pathlib import Path
+
+from pydantic import TypeAdapter
+
+from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER
+from etcd_operator.core.backup.store_pod import STORE_CONTAINER
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.continuous.windows import Target
+from etcd_operator.core.helper.pod import AGENT_COMMAND
+from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode
+from etcd_operator.core.history.protocol import Message, ProgressUpdate, ReadTask, parse_message
+from etcd_operator.core.percentage import format_percentage
+from etcd_operator.core.problem import sentences
+from kubectl_etcd import terminal
+from kubectl_etcd.agent_process import (
+    LOCAL_AGENT,
+    NO_RESULT_FILE,
+    AgentFailedError,
+    link_identity,
+    local_environment,
+    read_output,
+)
+from kubectl_etcd.cluster.agent import find_agent
+from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.commands.store import read_inventory, read_place
+from kubectl_etcd.commands.temporary import start_pod
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.arguments import ReadOptions, command_without_point
+from kubectl_etcd.model.keyspace_pods import known_prefixes, reader_pod
+from kubectl_etcd.model.sources import default_place
+
+_ACTIVITIES = {
+    "Opening": "Finding the recovery point",
+    "Downloading": "Downloading a backup",
+    "Indexing": "Reading the backup",
+    "Collecting": "Reading segments",
+    "Reading": "Reading segments",
+    "Merging": "Replaying segments",
+    "Saving": "Saving the snapshot",
+}
+_POD_ADVICE = "To read the store from this computer instead, pass --local and --store."
+
+
+def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Generator[Message, None, None]:
+    """Yield the messages of the task, and show the progress. Closing the generator removes the pod or the files.
+
+    Raises:
+        CommandError: The flags select no data, or the store cannot be read.
+    """
+    data = options.data
+    target = Target(time=data.time, revision=data.revision)
+    task = replace(
+        task, query=Query(name=data.backup or "", target=target, command=command_without_point(sys.argv[1:]))
+    )
+    with ExitStack() as cleanup:
+        show = cleanup.enter_context(terminal.activity_line())
+        if options.cluster:
+            show("Starting a temporary pod")
+            lines = _run_in_pod(cleanup, kubectl, options, task)
+        else:
+            lines = _run_locally(cleanup, options, task)
+        try:
+            for message in filter(None, map(parse_message, lines)):
+                if isinstance(message, ProgressUpdate):
+                    show(_describe_progress(message))
+                else:
+                    show("")
+                    yield message
+        except AgentFailedError as error:
+            if error.code != ErrorCode.DECRYPTION_KEY_MISSING:
+                raise
+            holder = "--identity-secret with a Secret" if options.cluster else "--identity-file with a file"
+            raise CommandError(sentences(str(error), f"Pass {holder} that has the age private key.")) from None
+
+
+def _describe_progress(update: ProgressUpdate) -> str:
+    activity = _ACTIVITIES.get(update.phase, update.phase)
+    return f"{activity} {format_percentage(update.done, update.total)}" if update.total else activity
+
+
+def _run_locally(cleanup: ExitStack, options: ReadOptions, task: ReadTask) -> Iterator[bytes]:
+    assert options.data.store is not None, "--local requires --store"
+    environment, _ = local_environment(options.data.store)
+    environment[TASK_VARIABLE] = TypeAdapter(ReadTask).dump_json(task).decode()
+    folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kubectl-etcd-")))
+    if options.identity_file:
+        environment |= link_identity(options.identity_file, folder / "identity")
+    command = [*LOCAL_AGENT, "read", str(folder), NO_RESULT_FILE]
+    return cleanup.enter_context(closing(read_output(command, environment=environment)))
+
+
+def _run_in_pod(cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Iterator[bytes]:
+    """The EtcdCluster need not exist any more."""
+    assert options.cluster is not None
+    data, inventory = options.data, read_inventory(kubectl)
+    cluster = next((item for item in inventory.clusters if item.metadata.name == options.cluster), None)
+    place = read_place(kubectl, data.schedule, data.store) or default_place(inventory, options.cluster, data.backup)
+    known = inventory.query(place, options.cluster, command="")
+    query = replace(task.query, cluster=known.cluster, schedule=known.schedule)
+    task = replace(task, query=query, known_prefixes=known_prefixes(cluster), shares_node_disk=True)
+    default_identity = place.encryption.identity_ref if place.encryption else None
+    identity_secret = data.identity_secret or (default_identity.name if default_identity else None)
+    agent = (cluster.status.helpers if cluster else None) or find_agent(kubectl)
+    name = f"etcd-read-{secrets.token_hex(3)}"
+    pod, policy = reader_pod(name, place.store, task, cluster, agent, identity_secret)
+    start_pod(cleanup, kubectl, pod, policy, outcome="The store was not read", advice=_POD_ADVICE)
+    arguments = [*AGENT_COMMAND, "read", SCRATCH_FOLDER, NO_RESULT_FILE]
+    command = kubectl.command("exec", name, f"--container={STORE_CONTAINER}", "--", *arguments)
+    return cleanup.enter_context(closing(read_output(command, stall_seconds=kubectl.timeout)))

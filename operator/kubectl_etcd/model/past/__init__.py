@@ -1,0 +1,1 @@
+"""Decodes, compares and formats past values for `get` and `history`. Any etcd client can have written them."""

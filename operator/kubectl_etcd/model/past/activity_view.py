@@ -1,0 +1,70 @@
+"""Draws the writes of a period."""
+
+import math
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+
+from rich.console import Group, RenderableType
+from rich.table import Table
+from rich.text import Text
+
+from etcd_operator.core.history.protocol import Activity, Counts, MassDeletion
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import count_of, list_names
+from kubectl_etcd.model.formats import relative, table
+from kubectl_etcd.model.past.changes_view import describe_gap
+
+_BAR_COLUMNS = 12
+_STYLES = {"created": "green", "updated": "yellow", "deleted": "red"}
+_HEADERS = tuple(map(str.upper, _STYLES))
+
+
+def activity_view(activity: Activity, now: datetime) -> Group:
+    period = f"from {timestamp(activity.start)} to {timestamp(activity.end)} ({relative(activity.end, now)})"
+    parts: list[RenderableType] = [Text(f"EtcdCluster {activity.cluster} {period}", "bold"), _chart(activity)]
+    parts += (Text(describe_gap(gap), "magenta") for gap in activity.gaps)
+    if activity.heartbeats:
+        parts.append(Text(f"Not counted: {count_of(activity.heartbeats, 'write')} to Leases and Events.", "dim"))
+    for title, groups in (("RESOURCE", activity.resources), ("NAMESPACE", activity.namespaces)):
+        if groups:
+            parts += ["", _counts_table(title, groups)]
+    for deletion in activity.mass_deletions:
+        parts += ["", _deletion_view(deletion)]
+    if activity.mass_deletions:
+        parts += ["", Text("To undo a deletion, pass its --at to kubectl etcd undelete or restore.")]
+    return Group(*parts)
+
+
+def _chart(activity: Activity) -> Table:
+    """Each column has its own scale, so that frequent updates do not hide a deletion."""
+    highest = {name: max(getattr(counts, name) for counts in activity.intervals.values()) for name in _STYLES}
+    length = timedelta(seconds=activity.interval_seconds)
+    time_format = "%H:%M:%S" if activity.end - activity.start <= timedelta(days=1) else "%Y-%m-%d %H:%M"
+    rows = []
+    for start, counts in activity.intervals.items():
+        has_gap = any(gap.start < start + length and start < gap.end for gap in activity.gaps)
+        bars = (_bar(getattr(counts, name), highest[name], style) for name, style in _STYLES.items())
+        rows.append((f"{start:{time_format}}", *bars, Text("gap" if has_gap else "", "magenta")))
+    return table(("TIME (UTC)", *_HEADERS, ""), rows)
+
+
+def _bar(count: int, highest: int, style: str) -> Text:
+    if not count:
+        return Text("0".rjust(len(str(highest))), "dim")
+    return Text.assemble(f"{count:>{len(str(highest))}} ", ("█" * math.ceil(_BAR_COLUMNS * count / highest), style))
+
+
+def _counts_table(title: str, groups: Mapping[str, Counts]) -> Table:
+    rows = ((name, counts.created, counts.updated, counts.deleted) for name, counts in groups.items())
+    return table((title, *_HEADERS), rows)
+
+
+def _deletion_view(deletion: MassDeletion) -> Group:
+    resources = list_names([f"{count} {name}" for name, count in deletion.resources.items()])
+    namespaces = f" in namespace {list_names(list(deletion.namespaces), limit=3)}" if deletion.namespaces else ""
+    time = f", or --at {timestamp(deletion.time_before)}" if deletion.time_before else ""
+    return Group(
+        Text(f"{deletion.keys} keys were deleted{namespaces}", "bold red"),
+        Text(f"  {resources}"),
+        Text(f"  Just before: --at {deletion.revision_before}{time}"),
+    )

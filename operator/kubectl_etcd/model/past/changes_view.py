@@ -1,0 +1,84 @@
+"""Formats the changes of some keys."""
+
+from datetime import datetime
+
+from rich.console import Group
+from rich.text import Text
+
+from etcd_operator.core.history.protocol import Gap, as_document
+from etcd_operator.core.keyspace.layout import printable
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.problem import count_of, sentences
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.formats import relative
+from kubectl_etcd.model.past.changes import Change, ChangeTracker
+from kubectl_etcd.model.past.listing import NO_MATCH_ADVICE
+from kubectl_etcd.model.past.values import SECRETS_NOTE
+
+_ACTION_STYLES = {"Created": "bold green", "Updated": "bold yellow", "Deleted": "bold red", "Existing": "bold"}
+_DIFF_STYLES = {"+": "green", "-": "red"}
+
+
+def describe_gap(gap: Gap) -> str:
+    period = f"from {timestamp(gap.start)} to {timestamp(gap.end)}"
+    cause = f" Timeline {gap.new_timeline_id} follows, as after a restore." if gap.new_timeline_id else ""
+    return f"Gap: The writes {period} are not known one by one.{cause}"
+
+
+def entry_view(entry: Change | Gap) -> Group:
+    if isinstance(entry, Gap):
+        return Group(Text(describe_gap(entry), "magenta"))
+    write = entry.write
+    title = Text.assemble((entry.action, _ACTION_STYLES[entry.action]), " ", (entry.value.name, "bold"))
+    if entry.has_new_uid:
+        title.append(" with a new UID", "bold")
+    facts = [f"revision {write.revision}"]
+    if write.time:
+        facts.insert(0, timestamp(write.time) if write.is_time_exact else f"by {timestamp(write.time)}")
+    if entry.manager:
+        facts.append(f"field manager {entry.manager}")
+    problem = [Text(entry.value.problem, "yellow")] if entry.value.problem and write.value is not None else []
+    diff = (Text(line, _DIFF_STYLES.get(line[:1], "")) for line in entry.diff)
+    return Group(title, Text(", ".join(facts), "dim"), *problem, *diff)
+
+
+def entry_document(entry: Change | Gap) -> Manifest:
+    """Return the document for scripts. Fields can be added, but must not change."""
+    if isinstance(entry, Gap):
+        return {"type": "Gap", **as_document(entry)}
+    write, value = entry.write, entry.value
+    return {
+        "type": entry.action,
+        "key": printable(write.key, limit=None),
+        "revision": write.revision,
+        "time": timestamp(write.time),
+        "isTimeExact": write.is_time_exact,
+        "hasNewUID": entry.has_new_uid,
+        "fieldManager": entry.manager,
+        "problem": value.problem,
+        "diff": list(entry.diff),
+        **({"object": value.content} if value.is_object else value.raw_fields),
+    }
+
+
+def describe_result(tracker: ChangeTracker, now: datetime) -> str:
+    """Say what was searched and what was hidden. Raises `CommandError` if no key matched."""
+    if tracker.start and tracker.end:
+        start, end = max(tracker.start.time, tracker.since), tracker.end.time
+        period = f"EtcdCluster {tracker.end.cluster} from {timestamp(start)} to {timestamp(end)} ({relative(end, now)})"
+        advice = "To look further back, pass --since." if start == tracker.since else ""
+    else:
+        period, advice = "the revisions that the file has not compacted", ""
+    if not tracker.has_seen_key:
+        raise CommandError(sentences(f"No key matches in {period}", NO_MATCH_ADVICE, advice))
+    last, hidden = tracker.last_change, count_of(tracker.hidden_count, "update")
+    lines = [
+        sentences(f"{'These are the' if last else 'There are no'} changes in {period}", advice),
+        f"Hidden: {hidden} of only the status or managedFields. Pass --show-all." if tracker.hidden_count else "",
+        SECRETS_NOTE if tracker.has_hidden_secret and last else "",
+        "This is not an audit log: clients name their own field managers." if last and last.value.is_object else "",
+    ]
+    if last and last.action != "Created" and last.write.is_time_exact:
+        lines.append(f"For the value before the last change, use kubectl etcd get with --at {last.write.revision - 1}.")
+    return "\n".join(filter(None, lines))

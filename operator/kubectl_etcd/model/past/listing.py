@@ -1,0 +1,78 @@
+"""Checks and formats the result of `kubectl etcd get`."""
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from rich.console import Group
+from rich.text import Text
+
+from etcd_operator.core.history.keys import is_match
+from etcd_operator.core.history.protocol import Position, Write
+from etcd_operator.core.keyspace.layout import printable
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import list_names, sentences
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.formats import moment, table
+from kubectl_etcd.model.past.values import Value
+
+NO_MATCH_ADVICE = "Check the spelling. The type of a custom resource needs its group, as in widget.example.com."
+_MAX_VALUE_CHARS = 2000
+
+
+def describe_position(position: Position, now: datetime) -> str:
+    point = f"EtcdCluster {position.cluster} at revision {position.revision}, as of {moment(position.time, now)}."
+    return sentences(point, position.note)
+
+
+def check_matches(selection: Selection, writes: Sequence[Write]) -> None:
+    """Raise `CommandError` if an object is missing, or if a pipe to kubectl would change more than the user meant."""
+    located = [(write.location, write.key) for write in writes if write.location]
+    prefixes = sorted({printable(location.prefix) for location, _ in located})
+    if selection.selects_objects and len(prefixes) > 1:
+        raise CommandError(f"Several API servers have such objects. Pass --prefix with one of {list_names(prefixes)}.")
+    for reference in selection.objects:
+        places = {location for location, key in located if is_match(reference, location, key)}
+        if not places:
+            raise CommandError(f"There is no {reference} at this point. Choose an earlier one. {NO_MATCH_ADVICE}")
+        if len(places) > 1 and not selection.namespaces:
+            namespaces = list_names(sorted({place.namespace for place in places}))
+            raise CommandError(f"The namespaces {namespaces} each have {reference}. Choose with --kube-namespace.")
+    if not writes:
+        raise CommandError(f"No key matches at this point. {NO_MATCH_ADVICE if selection.selects_objects else ''}")
+
+
+def values_document(values: Sequence[Value], selection: Selection) -> Manifest:
+    """Return one named object as it is, and anything else as a List. The values must be readable."""
+    items = [_item(value) for value in values]
+    if len(items) == len(selection.objects) == 1 and not selection.resources:
+        return items[0]
+    return {"apiVersion": "v1", "kind": "List", "items": items}
+
+
+def _item(value: Value) -> Manifest:
+    if value.content is not None:
+        return value.content
+    return {"key": printable(value.write.key, limit=None), "revision": value.write.revision, **value.raw_fields}
+
+
+def values_view(values: Sequence[Value]) -> Group:
+    """Return a table of the objects, and one of the application's keys. REVISION is that of the last put."""
+    objects = [
+        (
+            value.write.location.namespace or None if value.write.location else None,
+            value.short_name,
+            value.write.revision,
+            Text(value.problem, "yellow"),
+        )
+        for value in values
+        if value.is_object
+    ]
+    keys = [
+        (value.short_name, value.write.revision, printable(value.write.value or b"", _MAX_VALUE_CHARS))
+        for value in values
+        if not value.is_object
+    ]
+    note = "NOTE" if any(value.problem for value in values) else ""
+    tables = [table(("NAMESPACE", "NAME", "REVISION", note), objects)] if objects else []
+    return Group(*tables, *([table(("KEY", "REVISION", "VALUE"), keys)] if keys else []))

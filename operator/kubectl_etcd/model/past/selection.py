@@ -1,0 +1,36 @@
+"""Parses the arguments of `get` and `history`."""
+
+from collections.abc import Sequence
+
+from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.undelete.resources import DECISIONS, is_resource
+from kubectl_etcd.model.key_restores import key_selection
+
+
+def split_cluster_name(words: Sequence[str], *, uses_kubernetes: bool) -> tuple[str | None, Sequence[str]]:
+    """Return the name of the EtcdCluster, if the first word is one, and the types and objects."""
+    if not words or "/" in words[0] or (not uses_kubernetes and _is_type(words[0])):
+        return None, words
+    return words[0], words[1:]
+
+
+def _is_type(word: str) -> bool:
+    first = word.lower().partition(",")[0]
+    return "." in first or any(is_resource(resource, first) for resource in DECISIONS)
+
+
+def parse_selection(
+    words: Sequence[str], namespaces: Sequence[str], resources: Sequence[str], prefix: str | None
+) -> Selection:
+    """Return the selection, which is empty without arguments. A word is TYPE or TYPE/NAME. Raises `ValueError`."""
+    if not (words or namespaces or resources or prefix):
+        return Selection()
+    objects = [word for word in words if "/" in word]
+    types = [word for word in words if "/" not in word]
+    fields = key_selection(objects, namespaces, [*resources, *types], prefix)
+    return Selection(
+        prefix=prefix or "",
+        objects=tuple(fields.get("objects", ())),
+        namespaces=tuple(fields.get("namespaces", ())),
+        resources=tuple(fields.get("resources", ())),
+    )

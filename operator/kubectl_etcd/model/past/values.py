@@ -1,0 +1,125 @@
+"""Decodes the value of a key, and hides the parts that are not to be shown."""
+
+import base64
+from dataclasses import dataclass, replace
+from typing import Any, Final, Self
+
+from etcd_operator.core.keyspace.decoding import UndecodableError, decode_object
+
+from etcd_operator.core.history.protocol import Write
+from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, kubectl_type, name_of, printable
+from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.problem import list_names
+
+LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
+SECRETS_NOTE: Final = "The values of Secrets are hidden. To see them, pass --show-secrets."
+#: As in `kubectl diff`. It is not Base64, so an API server rejects a Secret that has it.
+_MASK: Final = "***"
+#: The starts of protobuf and of encrypted values. They can be Secrets, even if their API server is unknown.
+_KUBERNETES_FORMATS: Final = (b"k8s\0", b"k8s:enc:")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Value:
+    """The result of a put.
+
+    Attributes:
+        is_object: The key belongs to an API server. Otherwise, it is an application's, and is shown as it is.
+        content: The object in its JSON form, or None if there is none.
+        problem: Why the object cannot be decoded or is incomplete, or "".
+    """
+
+    write: Write
+    is_object: bool
+    content: Manifest | None = None
+    problem: str = ""
+
+    @classmethod
+    def of(cls, write: Write) -> Self:
+        assert write.value is not None, "a deletion has no value"
+        if not (write.location or write.value.startswith(_KUBERNETES_FORMATS)):
+            return cls(write=write, is_object=False)
+        try:
+            decoded = decode_object(write.value)
+        except UndecodableError as error:
+            return cls(write=write, is_object=True, problem=str(error))
+        unknown = list_names([printable(path.encode()) for path in decoded.unknown_fields])
+        problem = f"Fields that this plugin does not know are omitted: {unknown}." if unknown else ""
+        return cls(write=write, is_object=True, content=decoded.content, problem=problem)
+
+    @property
+    def is_readable(self) -> bool:
+        return self.content is not None or not self.is_object
+
+    @property
+    def is_secret(self) -> bool:
+        location = self.write.location
+        has_secret_key = location is not None and location.resource == "secrets"
+        return self.content is not None and (has_secret_key or self.content.get("kind") == "Secret")
+
+    @property
+    def metadata(self) -> Manifest:
+        return mapping(mapping(self.content).get("metadata"))
+
+    @property
+    def short_name(self) -> str:
+        """TYPE/NAME as kubectl prints it, or the key."""
+        key, location = self.write.key, self.write.location
+        if location is None:
+            return printable(key)
+        kind = str(mapping(self.content).get("kind", ""))
+        return printable(f"{kubectl_type(location.resource, kind)}/{name_of(key)}".encode())
+
+    @property
+    def name(self) -> str:
+        """The `short_name` with the namespace, and with the API server's prefix if it is unusual."""
+        prefix, _, namespace = self.write.location or (DEFAULT_KEY_PREFIX, "", "")
+        in_namespace = f" in namespace {namespace}" if namespace else ""
+        under_prefix = f" under {printable(prefix)}" if prefix != DEFAULT_KEY_PREFIX else ""
+        return f"{self.short_name}{in_namespace}{under_prefix}"
+
+    @property
+    def raw_fields(self) -> dict[str, str]:
+        """An application's value as `value` if it is UTF-8, or else as `valueBase64`."""
+        data = self.write.value or b""
+        try:
+            return {"value": data.decode()}
+        except UnicodeDecodeError:
+            return {"valueBase64": base64.b64encode(data).decode()}
+
+    def with_metadata(self, metadata: Manifest) -> Self:
+        return replace(self, content={**self.content, "metadata": metadata}) if self.content and self.metadata else self
+
+
+def mapping(part: object) -> dict[str, Any]:
+    """Return a part of an object, or {} if it is missing or has another type."""
+    return part if isinstance(part, dict) else {}
+
+
+def without(fields: Manifest, *names: str) -> Manifest:
+    return {name: field for name, field in fields.items() if name not in names}
+
+
+def without_managed_fields(value: Value) -> Value:
+    return value.with_metadata(without(value.metadata, "managedFields"))
+
+
+def hide_secret(value: Value, other: Value | None = None, label: str = "") -> Value:
+    """Mask the data of a Secret. A mask gets the `label` if the data differs in the `other` revision."""
+    if not value.is_secret:
+        return value
+    assert value.content is not None
+    content, other_content = dict(value.content), mapping(other and other.content)
+
+    def mask(name: str, own: Manifest, others: Manifest) -> str:
+        return f"{_MASK} ({label})" if others.get(name, own[name]) != own[name] else _MASK
+
+    for field in content.keys() & {"data", "stringData"}:
+        data = mapping(content[field])
+        content[field] = {name: mask(name, data, mapping(other_content.get(field))) for name in data}
+    # kubectl, kapp and other tools keep a copy of the applied manifest in an annotation, as JSON.
+    annotations = mapping(value.metadata.get("annotations"))
+    copies = [name for name, text in annotations.items() if name == LAST_APPLIED or str(text).startswith("{")]
+    if copies:
+        content["metadata"] = {**value.metadata, "annotations": annotations | dict.fromkeys(copies, _MASK)}
+    return replace(value, content=content)
