@@ -14,7 +14,7 @@ from typing import Any, Final
 from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, SERVICES, VOLUMES, printable
 from etcd_operator.core.protobuf import DamagedError, decode_repeated, without_field
 
-_PROTOBUF_MAGIC: Final = b"k8s\0"
+PROTOBUF_MAGIC: Final = b"k8s\0"
 _ENCRYPTION_MAGIC: Final = b"k8s:enc:"
 #: Any client can write a value that only looks like an object.
 _PARSE_ERRORS: Final = (DamagedError, ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError)
@@ -160,8 +160,8 @@ def read_encryption_key(value: bytes) -> str:
 def read_object(value: bytes, resource: str = "") -> StoredObject | None:
     """Return a stored object, or None if it is unreadable. Without `resource`, only its metadata is read."""
     try:
-        if value.startswith(_PROTOBUF_MAGIC):
-            envelope = _Message(value[len(_PROTOBUF_MAGIC) :])
+        if value.startswith(PROTOBUF_MAGIC):
+            envelope = _Message(value[len(PROTOBUF_MAGIC) :])
         else:
             envelope = _Message(json.loads(value))
         body = envelope.inlined(2)
@@ -173,8 +173,8 @@ def read_object(value: bytes, resource: str = "") -> StoredObject | None:
 
 def without_owners(value: bytes) -> bytes:
     """Remove `metadata.ownerReferences` from a value that `read_object` can read."""
-    if value.startswith(_PROTOBUF_MAGIC):
-        return _PROTOBUF_MAGIC + without_field(value.removeprefix(_PROTOBUF_MAGIC), 2, 1, 13)
+    if value.startswith(PROTOBUF_MAGIC):
+        return PROTOBUF_MAGIC + without_field(value.removeprefix(PROTOBUF_MAGIC), 2, 1, 13)
     body = json.loads(value)
     body["metadata"].pop("ownerReferences", None)
     return json.dumps(body, separators=(",", ":"), ensure_ascii=False).encode()
