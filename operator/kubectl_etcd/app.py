@@ -250,7 +250,8 @@ def snapshot(
     from kubectl_etcd.commands.snapshot import save_from_file, save_from_member, save_from_store
 
     if name and file is None and (local or source_file):
-        name, file = None, Path(name)
+        file = Path(name)
+        name = None
     if file is None:
         raise BadParameter("Specify the name of the EtcdCluster, and the file to write.")
     data = _data_options(

@@ -68,10 +68,11 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
         else:
             lines = _run_locally(cleanup, options, task)
         try:
-            for message in filter(None, map(parse_message, lines)):
+            for line in lines:
+                message = parse_message(line)
                 if isinstance(message, ProgressUpdate):
                     show(_describe_progress(message))
-                else:
+                elif message:
                     show("")
                     yield message
         except AgentFailedError as error:

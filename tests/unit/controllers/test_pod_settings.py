@@ -38,9 +38,9 @@ from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_setti
 from etcd_operator.core.kube.names import INHERITED_SETTINGS, MANAGER, Manifest, proxy_selector, selector_labels
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.migration.protocol import Connection, CopyTask, MigrationTask, VerifyTask
+from kubectl_etcd.model.keyspace_pods import backup_pod, member_pod
 from kubectl_etcd.model.members import client_pod
 from kubectl_etcd.model.uploads import Upload, upload_pod
-from kubectl_etcd.model.keyspace_pods import backup_pod, member_pod
 from support import backups
 from support.builders import live, make_applied, make_state, observation
 from support.schedules import schedule_observation

@@ -83,7 +83,7 @@ class ActivityCounter:
     def _count(self, write: Write, now: _Start) -> None:
         resource, namespace = _group_names(write)
         # Clock skew between recorders must not put a write outside the chart.
-        interval = min(now.second, int(self._end.timestamp())) // self._step_seconds
+        interval = int(min(write.time or self._end, self._end).timestamp()) // self._step_seconds
         for counts in (self._intervals[interval], self._resources[resource], self._namespaces[namespace]):
             if write.value is None:
                 counts.deleted += 1

@@ -6,7 +6,6 @@ the command must run through `kubectl exec` or as a local process, and never as 
 
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import cache
 from typing import Any, Final, Literal, get_args
 
 from pydantic import ConfigDict, TypeAdapter
@@ -176,26 +175,22 @@ class Activity(_Message):
 
 
 Message = ProgressUpdate | FileBlock | Write | Position | Activity
-_MESSAGE_TYPES: Final = {kind.__name__.encode(): kind for kind in get_args(Message)}
+_ADAPTERS: Final[dict[str, TypeAdapter[Any]]] = {kind.__name__: TypeAdapter(kind) for kind in get_args(Message)}
 
 
-@cache
-def _adapter(kind: type) -> TypeAdapter[Any]:
-    return TypeAdapter(kind)
-
-
-def as_document(message: Activity | Gap) -> dict[str, Any]:
+def as_document(part: Activity | Gap) -> dict[str, Any]:
     """Return the fields as JSON values, with names in camel case."""
-    return dict(_adapter(type(message)).dump_python(message, mode="json"))
+    return dict(TypeAdapter[Any](type(part)).dump_python(part, mode="json"))
 
 
 def format_message(message: Message) -> str:
     """Return the message's line, without the line break."""
-    return f"{type(message).__name__} {_adapter(type(message)).dump_json(message).decode()}"
+    name = type(message).__name__
+    return f"{name} {_ADAPTERS[name].dump_json(message).decode()}"
 
 
 def parse_message(line: bytes) -> Message | None:
-    """Return None for any other output of the agent. Raises ValueError if the message is truncated."""
+    """Return None for any other output of the agent. Raises ValueError if the agent has another format."""
     name, _, fields = line.partition(b" ")
-    kind = _MESSAGE_TYPES.get(name)
-    return _adapter(kind).validate_json(fields) if kind else None
+    adapter = _ADAPTERS.get(name.decode(errors="replace"))
+    return adapter.validate_json(fields) if adapter else None
