@@ -24,7 +24,12 @@ from etcd_operator.core.keyspace.layout import printable
 from etcd_operator.core.keyspace.objects import PROTOBUF_MAGIC, read_encryption_key
 from etcd_operator.core.protobuf import DamagedError, has_more_fields
 
-_BUDGET: Final = Budget(max_bytes=8 * MIB, max_values=100_000, max_depth=100)
+#: kube-apiserver accepts requests of up to 3 MiB.
+_BUDGET: Final = Budget(max_bytes=4 * MIB, max_values=100_000, max_depth=100)
+#: Some messages can contain themselves, and each level copies the bytes of the next.
+_MAX_MESSAGE_DEPTH: Final = 32
+_MAX_COPIED_BYTES: Final = 32 * MIB
+_MAX_UNKNOWN_FIELDS: Final = 1000
 _CBOR_MAGIC: Final = b"\xd9\xd9\xf7"
 _NOT_AN_OBJECT: Final = "The value is not a Kubernetes object."
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
@@ -45,7 +50,7 @@ class DecodedObject:
 
     Attributes:
         content: Its JSON form, with `apiVersion` and `kind` first. Strings can contain control characters.
-        unknown_fields: Paths of the protobuf fields that the table lacks, such as "spec.containers[0].#42".
+        unknown_fields: Paths of the first 1,000 protobuf fields that the table lacks, such as "spec.ports[0].#42".
     """
 
     content: dict[str, Any]
@@ -120,6 +125,7 @@ class _Decoder:
     def __init__(self) -> None:
         self.unknown_fields: list[str] = []
         self._values = 0
+        self._copied_bytes = 0
 
     def read_json(self, encoded: bytes) -> Any:
         self._count_values(check_json(encoded, _BUDGET))
@@ -130,12 +136,13 @@ class _Decoder:
 
     def parse(self, message: str, encoded: bytes, path: str) -> dict[int, Any]:
         """Return the fields that are present, by number, and record the unknown ones."""
-        if len(encoded) > 2 * _BUDGET.max_values and has_more_fields(encoded, _BUDGET.max_values):
-            self._count_values(_BUDGET.max_values + 1)
+        self._check_message(encoded, path)
         parsed = _build_class(message).FromString(encoded)
         if unknown := UnknownFieldSet(parsed):
             self._count_values(len(unknown))
-            self.unknown_fields += (f"{path}#{number}" for number in sorted({item.field_number for item in unknown}))
+            numbers = sorted({item.field_number for item in unknown})
+            room = _MAX_UNKNOWN_FIELDS - len(self.unknown_fields)
+            self.unknown_fields += (f"{path}#{number}" for number in numbers[:room])
         return {descriptor.number: value for descriptor, value in parsed.ListFields()}
 
     def read_message(self, message: str, encoded: bytes, path: str) -> Any:
@@ -173,6 +180,14 @@ class _Decoder:
         if type_name == "json":
             return self.read_json(value) if value else None
         return self.read_message(type_name, value, path)
+
+    def _check_message(self, encoded: bytes, path: str) -> None:
+        self._copied_bytes += len(encoded)
+        if path.count(".") > _MAX_MESSAGE_DEPTH or self._copied_bytes > _MAX_COPIED_BYTES:
+            raise BudgetError("is nested too deeply")
+        # A field has at least two bytes, so a short message needs no count.
+        if len(encoded) > 2 * _BUDGET.max_values and has_more_fields(encoded, _BUDGET.max_values):
+            raise BudgetError(f"has more than {_BUDGET.max_values} values")
 
     def _count_values(self, count: int) -> None:
         self._values += count
