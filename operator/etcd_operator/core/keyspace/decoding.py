@@ -168,7 +168,9 @@ class _Decoder:
             return self._read_value(field.type, value, f"{location}.")
         self._count_values(len(value))
         items = [self._read_value(field.type, item, f"{location}[{index}].") for index, item in enumerate(value)]
-        return items if field.shape == "list" else {entry.get("key", ""): entry.get("value") for entry in items}
+        if field.shape == "list":
+            return items
+        return {entry.get("key", ""): entry.get("value", "") for entry in items}  # Go does not encode nil bytes.
 
     def _read_value(self, type_name: str, value: Any, path: str) -> Any:
         if type_name == "string":

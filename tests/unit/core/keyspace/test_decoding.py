@@ -109,7 +109,7 @@ def test_extra_value_is_a_list() -> None:
 
 
 def test_bytes_are_base64() -> None:
-    content = decode("v1 Secret", {2: [{1: b"empty", 2: b""}, {1: b"key", 2: b"\xff\0"}]})
+    content = decode("v1 Secret", {2: [{1: b"empty"}, {1: b"key", 2: b"\xff\0"}]})
     assert content["data"] == {"empty": "", "key": "/wA="}
 
 
