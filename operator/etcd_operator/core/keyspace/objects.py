@@ -15,7 +15,7 @@ from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, SERVICES, VOLUMES, 
 from etcd_operator.core.protobuf import DamagedError, decode_repeated, without_field
 
 PROTOBUF_MAGIC: Final = b"k8s\0"
-_ENCRYPTION_MAGIC: Final = b"k8s:enc:"
+ENCRYPTION_MAGIC: Final = b"k8s:enc:"
 #: Any client can write a value that only looks like an object.
 _PARSE_ERRORS: Final = (DamagedError, ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError)
 #: The number of `spec.selector` in the resources that have a LabelSelector there.
@@ -152,9 +152,9 @@ class _Message:
 
 def read_encryption_key(value: bytes) -> str:
     """Return the provider and the key of an encrypted value, such as "aescbc:v1:key1", or "" for any other value."""
-    if not value.startswith(_ENCRYPTION_MAGIC):
+    if not value.startswith(ENCRYPTION_MAGIC):
         return ""
-    return printable(b":".join(value[len(_ENCRYPTION_MAGIC) : 512].split(b":")[:3]))
+    return printable(b":".join(value[len(ENCRYPTION_MAGIC) : 512].split(b":")[:3]))
 
 
 def read_object(value: bytes, resource: str = "") -> StoredObject | None:

@@ -8,6 +8,7 @@ from etcd_operator.core.keyspace.decoding import UndecodableError, decode_object
 
 from etcd_operator.core.history.protocol import Write
 from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, kubectl_type, name_of, printable
+from etcd_operator.core.keyspace.objects import ENCRYPTION_MAGIC, PROTOBUF_MAGIC
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import list_names
 
@@ -16,7 +17,7 @@ SECRETS_NOTE: Final = "The values of Secrets are hidden. To see them, pass --sho
 #: As in `kubectl diff`. It is not Base64, so an API server rejects a Secret that has it.
 _MASK: Final = "***"
 #: The starts of protobuf and of encrypted values. They can be Secrets, even if their API server is unknown.
-_KUBERNETES_FORMATS: Final = (b"k8s\0", b"k8s:enc:")
+_KUBERNETES_FORMATS: Final = (PROTOBUF_MAGIC, ENCRYPTION_MAGIC)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
