@@ -100,7 +100,7 @@ spec:
                   rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
               properties:
                 clusterRef:
-                  description: EtcdCluster to back up, in the same namespace. Immutable.
+                  description: EtcdCluster or UnmanagedEtcd to back up, in the same namespace. Immutable.
                   type: object
                   required:
                     - name
@@ -113,6 +113,13 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
+                    kind:
+                      description: Kind of the object.
+                      type: string
+                      enum:
+                        - EtcdCluster
+                        - UnmanagedEtcd
+                      default: EtcdCluster
                 store:
                   description: Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable.
                   type: object

@@ -89,7 +89,7 @@ spec:
                   rule: '!has(self.encryption) || self.verify == ''Restore'' || !has(self.encryption.identityRef)'
               properties:
                 clusterRef:
-                  description: EtcdCluster to back up, in the same namespace. Immutable.
+                  description: EtcdCluster or UnmanagedEtcd to back up, in the same namespace. Immutable.
                   type: object
                   required:
                     - name
@@ -103,6 +103,13 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
+                    kind:
+                      description: Kind of the object.
+                      type: string
+                      enum:
+                        - EtcdCluster
+                        - UnmanagedEtcd
+                      default: EtcdCluster
                 schedule:
                   description: |-
                     Cron expression (minute, hour, day of month, month, day of week), or @hourly, @daily, @weekly, @monthly, @yearly.

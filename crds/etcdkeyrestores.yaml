@@ -77,12 +77,16 @@ spec:
                 - fieldPath: .keys
                   message: may have only a prefix if mode is Replace
                   rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
+                - fieldPath: .mode
+                  message: 'must be Missing for an UnmanagedEtcd: the operator never overwrites or deletes its keys'
+                  rule: self.mode != 'Replace' || self.clusterRef.kind != 'UnmanagedEtcd'
                 - fieldPath: .expiresAfter
                   message: 'is immutable: delete this EtcdKeyRestore and create another'
                   rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
               properties:
                 clusterRef:
-                  description: EtcdCluster to write to. It keeps running. Immutable.
+                  description: EtcdCluster to write to, or an UnmanagedEtcd with spec.allowUndelete. It keeps running.
+                    Immutable.
                   type: object
                   required:
                     - name
@@ -95,6 +99,13 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
+                    kind:
+                      description: Kind of the object.
+                      type: string
+                      enum:
+                        - EtcdCluster
+                        - UnmanagedEtcd
+                      default: EtcdCluster
                 from:
                   description: |-
                     Data to read. It must be from this cluster, or from one that the cluster was restored from. Immutable.

@@ -93,7 +93,7 @@ spec:
                       description: |-
                         Client URLs of the members, such as https://192.0.2.1:2379.
 
-                        Address the members directly. While the cutover blocks writes, the members are not ready, so a Service or a load balancer stops routing to them.
+                        Address the members directly. A Service or a load balancer stops routing to members that have an alarm, as during the cutover of a migration.
                       type: array
                       minItems: 1
                       maxItems: 9
@@ -105,8 +105,8 @@ spec:
                           - message: must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379
                             rule: self.matches(r'^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}/?$')
                     tlsRef:
-                      description: Secret with the source's CA in ca.crt and, optionally, a client certificate in
-                        tls.crt and tls.key.
+                      description: Secret with etcd's CA in ca.crt and, optionally, a client certificate in tls.crt
+                        and tls.key.
                       type: object
                       required:
                         - name

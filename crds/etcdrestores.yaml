@@ -77,6 +77,11 @@ spec:
                 - fieldPath: .expiresAfter
                   message: 'is immutable: delete this EtcdRestore and create another'
                   rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
+                - fieldPath: .clusterRef.kind
+                  message: 'must be EtcdCluster: the operator never replaces the data of an UnmanagedEtcd. Write
+                    a file with kubectl etcd snapshot and restore it with etcdutl, or create an EtcdCluster with
+                    spec.bootstrap.from'
+                  rule: self.clusterRef.kind == 'EtcdCluster'
               properties:
                 clusterRef:
                   description: |-
@@ -95,6 +100,13 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 253
+                    kind:
+                      description: Kind of the object.
+                      type: string
+                      enum:
+                        - EtcdCluster
+                        - UnmanagedEtcd
+                      default: EtcdCluster
                 from:
                   description: Data to restore. Set one of backupRef, scheduleRef, store and beforeRestore. Immutable.
                   type: object

@@ -148,6 +148,15 @@ rules:
 - apiGroups:
   - externaletcd.io
   resources:
+  - unmanagedetcds
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
+- apiGroups:
+  - externaletcd.io
+  resources:
   - etcdkeyrestores
   verbs:
   - get
@@ -227,6 +236,7 @@ rules:
   - etcdkeyrestores/status
   - apiserverbindings/status
   - etcdmigrations/status
+  - unmanagedetcds/status
   verbs:
   - patch
 - apiGroups:

@@ -900,8 +900,15 @@ spec:
                 - message: 'is immutable: create another EtcdBackup instead'
                   rule: self == oldSelf
               clusterRef:
-                description: EtcdCluster to back up, in the same namespace. Immutable.
+                description: EtcdCluster or UnmanagedEtcd to back up, in the same namespace. Immutable.
                 properties:
+                  kind:
+                    default: EtcdCluster
+                    description: Kind of the object.
+                    enum:
+                    - EtcdCluster
+                    - UnmanagedEtcd
+                    type: string
                   name:
                     description: Name of the object.
                     maxLength: 253
@@ -1815,8 +1822,15 @@ spec:
             description: Desired state of the backup schedule.
             properties:
               clusterRef:
-                description: EtcdCluster to back up, in the same namespace. Immutable.
+                description: EtcdCluster or UnmanagedEtcd to back up, in the same namespace. Immutable.
                 properties:
+                  kind:
+                    default: EtcdCluster
+                    description: Kind of the object.
+                    enum:
+                    - EtcdCluster
+                    - UnmanagedEtcd
+                    type: string
                   name:
                     description: Name of the object.
                     maxLength: 253
@@ -7318,8 +7332,16 @@ spec:
             description: Desired state of the key restore.
             properties:
               clusterRef:
-                description: EtcdCluster to write to. It keeps running. Immutable.
+                description: EtcdCluster to write to, or an UnmanagedEtcd with spec.allowUndelete. It keeps running.
+                  Immutable.
                 properties:
+                  kind:
+                    default: EtcdCluster
+                    description: Kind of the object.
+                    enum:
+                    - EtcdCluster
+                    - UnmanagedEtcd
+                    type: string
                   name:
                     description: Name of the object.
                     maxLength: 253
@@ -7880,6 +7902,9 @@ spec:
             - fieldPath: .keys
               message: may have only a prefix if mode is Replace
               rule: self.mode != 'Replace' || !has(self.keys.objects) && !has(self.keys.namespaces) && !has(self.keys.resources)
+            - fieldPath: .mode
+              message: 'must be Missing for an UnmanagedEtcd: the operator never overwrites or deletes its keys'
+              rule: self.mode != 'Replace' || self.clusterRef.kind != 'UnmanagedEtcd'
             - fieldPath: .expiresAfter
               message: 'is immutable: delete this EtcdKeyRestore and create another'
               rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
@@ -8778,8 +8803,8 @@ spec:
                     description: 'Client URLs of the members, such as https://192.0.2.1:2379.
 
 
-                      Address the members directly. While the cutover blocks writes, the members are not ready,
-                      so a Service or a load balancer stops routing to them.'
+                      Address the members directly. A Service or a load balancer stops routing to members that have
+                      an alarm, as during the cutover of a migration.'
                     items:
                       maxLength: 300
                       type: string
@@ -8802,8 +8827,8 @@ spec:
                     - name
                     type: object
                   tlsRef:
-                    description: Secret with the source's CA in ca.crt and, optionally, a client certificate in
-                      tls.crt and tls.key.
+                    description: Secret with etcd's CA in ca.crt and, optionally, a client certificate in tls.crt
+                      and tls.key.
                     properties:
                       name:
                         description: Name of the object.
@@ -9248,6 +9273,13 @@ spec:
                   Its spec, names, Services, certificates and clients do not change. Writes after the recovery point
                   are lost.'
                 properties:
+                  kind:
+                    default: EtcdCluster
+                    description: Kind of the object.
+                    enum:
+                    - EtcdCluster
+                    - UnmanagedEtcd
+                    type: string
                   name:
                     description: Name of the object.
                     maxLength: 253
@@ -9751,6 +9783,10 @@ spec:
             - fieldPath: .expiresAfter
               message: 'is immutable: delete this EtcdRestore and create another'
               rule: has(self.expiresAfter) == has(oldSelf.expiresAfter)
+            - fieldPath: .clusterRef.kind
+              message: 'must be EtcdCluster: the operator never replaces the data of an UnmanagedEtcd. Write a file
+                with kubectl etcd snapshot and restore it with etcdutl, or create an EtcdCluster with spec.bootstrap.from'
+              rule: self.clusterRef.kind == 'EtcdCluster'
           status:
             default:
               observedGeneration: -1
@@ -10297,6 +10333,462 @@ spec:
     subresources:
       status: {}
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    helm.sh/resource-policy: keep
+  name: unmanagedetcds.externaletcd.io
+spec:
+  group: externaletcd.io
+  names:
+    categories:
+    - externaletcd
+    kind: UnmanagedEtcd
+    listKind: UnmanagedEtcdList
+    plural: unmanagedetcds
+    shortNames: []
+    singular: unmanagedetcd
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Current phase
+      jsonPath: .status.phase
+      name: Status
+      type: string
+    - description: Responding voters out of all voters
+      jsonPath: .status.quorum
+      name: Quorum
+      type: string
+    - description: etcd version
+      jsonPath: .status.version
+      name: Version
+      type: string
+    - description: Size of the database
+      jsonPath: .status.dbSize
+      name: Size
+      type: string
+    - description: Time since creation
+      jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Details of the phase
+      jsonPath: .status.message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: 'UnmanagedEtcd describes an etcd cluster that the operator does not run, so that it can be
+          backed up.
+
+
+          The operator never restores it in place, changes its members, compacts or defragments it, or disarms its
+          alarms. Deleting this object changes nothing in etcd, and deletes no backup.'
+        properties:
+          apiVersion:
+            description: externaletcd.io/v1alpha1.
+            type: string
+          kind:
+            description: UnmanagedEtcd.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: How to reach the etcd cluster.
+            properties:
+              allowUndelete:
+                default: false
+                description: Whether an EtcdKeyRestore may create missing keys. Nothing else ever writes to this
+                  etcd.
+                type: boolean
+              endpoints:
+                description: 'Client URLs of the members, such as https://192.0.2.1:2379.
+
+
+                  Address the members directly. A Service or a load balancer stops routing to members that have
+                  an alarm, as during the cutover of a migration.'
+                items:
+                  maxLength: 300
+                  type: string
+                  x-kubernetes-validations:
+                  - message: must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379
+                    rule: self.matches(r'^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}/?$')
+                maxItems: 9
+                minItems: 1
+                type: array
+                x-kubernetes-list-type: atomic
+              helpers:
+                description: Customizations for the pods that monitor and back up this etcd.
+                properties:
+                  podTemplate:
+                    description: Customizations for the pods. A container named helper is merged into each of the
+                      operator's containers.
+                    properties:
+                      metadata:
+                        description: Labels and annotations for the pods.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 16384
+                              type: string
+                            description: Additional pod annotations. They cannot override annotations that the operator
+                              sets.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 63
+                              type: string
+                            description: Additional pod labels. They cannot override labels that the operator sets.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                      spec:
+                        description: "Partial pod spec that is merged into the generated one, as with kubectl patch.\
+                          \ Objects are merged. Lists such as containers and volumes are merged by name, and other\
+                          \ lists are replaced. A null value removes a field.\n\n    spec:\n      nodeSelector:\
+                          \ {disk: nvme}\n      tolerations: [{key: dedicated, value: etcd, effect: NoSchedule}]\n\
+                          \      priorityClassName: system-cluster-critical\n      containers:\n      - name: log-shipper\n\
+                          \        image: registry.example.com/shipper:1.4\n\nYou cannot override the command, image,\
+                          \ ports or probes of the operator's containers, or the pod's host name, node name, restart\
+                          \ policy or network settings. A null value cannot remove the containers or volumes.\n\n\
+                          The whole template can have at most 32 KiB as JSON, 2000 values and 24 levels of nesting."
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      userIDs:
+                        description: 'Who chooses runAsUser, runAsGroup and fsGroup, unless the template sets them.
+                          Operator uses fixed non-root IDs. Platform leaves them unset for an admission controller,
+                          such as OpenShift''s security context constraints.
+
+
+                          If omitted, the value is inherited from the members, whose default is Operator.'
+                        enum:
+                        - Operator
+                        - Platform
+                        type: string
+                    type: object
+                  resources:
+                    description: 'Compute resources of each container. They replace the defaults: small requests,
+                      and CPU and memory limits.
+
+
+                      Restores, test restores and quorum recovery run etcd in a helper pod. They can need as much
+                      memory as a member.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                          x-kubernetes-int-or-string: true
+                        description: Maximum resources that the container can use. For etcd, allow memory of at
+                          least three times the database size, and avoid a CPU limit, because throttling can cause
+                          leader elections.
+                        maxProperties: 8
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - type: integer
+                          - type: string
+                          maxLength: 32
+                          pattern: ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,2})?$
+                          x-kubernetes-int-or-string: true
+                        description: Resources that the scheduler reserves for the container. If only limits are
+                          set, requests default to them.
+                        maxProperties: 8
+                        type: object
+                    type: object
+                type: object
+              image:
+                default:
+                  pullPolicy: IfNotPresent
+                  repository: gcr.io/etcd-development/etcd
+                description: 'The etcd image for the test restores of spec.verify: Restore. Its default tag is that
+                  of status.version.'
+                properties:
+                  pullPolicy:
+                    default: IfNotPresent
+                    description: 'Image pull policy: Always, IfNotPresent or Never.'
+                    enum:
+                    - Always
+                    - IfNotPresent
+                    - Never
+                    type: string
+                  pullSecrets:
+                    description: Secrets of type kubernetes.io/dockerconfigjson in the same namespace, for a private
+                      registry.
+                    items:
+                      description: A reference to an object in the same namespace.
+                      properties:
+                        name:
+                          description: Name of the object.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  repository:
+                    default: gcr.io/etcd-development/etcd
+                    description: 'Image repository, optionally with a tag, a digest or both, such as registry.k8s.io/etcd:3.7.3-0.
+
+
+                      Without a tag or digest, the tag is spec.version prefixed with "v". Otherwise, change both
+                      fields together. The image must contain the etcd release in spec.version, with etcd, etcdctl
+                      and etcdutl on its PATH.'
+                    maxLength: 512
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'must be an image reference, such as registry.example/etcd, registry.k8s.io/etcd:3.7.3-0
+                        or registry.example/etcd@sha256: followed by 64 hexadecimal digits'
+                      rule: self.matches('^([][A-Za-z0-9.:-]+/)?[a-z0-9][a-z0-9._/-]*(:[A-Za-z0-9_][A-Za-z0-9._-]*)?(@[a-z0-9+._-]+:[0-9a-f]{32,})?$')
+                type: object
+              passwordRef:
+                description: Secret with the keys username and password. The user needs the root role.
+                properties:
+                  name:
+                    description: Name of the object.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              tlsRef:
+                description: Secret with etcd's CA in ca.crt and, optionally, a client certificate in tls.crt and
+                  tls.key.
+                properties:
+                  name:
+                    description: Name of the object.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+            required:
+            - endpoints
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .endpoints
+              message: must all have the same scheme
+              rule: self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))
+            - fieldPath: .tlsRef
+              message: has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints, or omit
+                tlsRef
+              rule: '!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
+          status:
+            default:
+              observedGeneration: -1
+            description: Observed state of the etcd cluster.
+            properties:
+              alarms:
+                description: Active alarms, such as NOSPACE. The operator never disarms them.
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              certificateExpiresAt:
+                description: Time when the client certificate in spec.tlsRef expires.
+                format: date-time
+                maxLength: 64
+                type: string
+              clusterID:
+                description: etcd's cluster ID in hexadecimal, as etcdctl prints it.
+                maxLength: 512
+                type: string
+              conditions:
+                description: 'Conditions of the cluster. Ready: a quorum responds, and can be backed up. Degraded:
+                  a problem needs attention, such as an alarm, a member that does not respond, or a client certificate
+                  that expires soon.'
+                items:
+                  description: One aspect of the current state of the object.
+                  properties:
+                    lastTransitionTime:
+                      description: Time when the status of the condition last changed.
+                      format: date-time
+                      maxLength: 64
+                      type: string
+                    message:
+                      description: Human-readable description of the current state and of any action to take.
+                      maxLength: 4096
+                      type: string
+                    observedGeneration:
+                      description: The metadata.generation that this condition is based on.
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the status, in CamelCase.
+                      maxLength: 512
+                      type: string
+                    status:
+                      description: 'Status of the condition: True, False, or Unknown if it could not be observed.'
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition, such as Available.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - type
+                  - status
+                  - reason
+                  - message
+                  - lastTransitionTime
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              dbSize:
+                anyOf:
+                - type: integer
+                - type: string
+                description: Size of the largest database file. It is updated when it has changed by a tenth.
+                maxLength: 32
+                x-kubernetes-int-or-string: true
+              helpers:
+                description: The image of helper pods. Omitted if the operator cannot determine it.
+                properties:
+                  image:
+                    description: Name of the image.
+                    maxLength: 4096
+                    type: string
+                  pullSecrets:
+                    description: Names of the pull secrets that the operator adds to helper pods.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - image
+                type: object
+              internal:
+                description: 'Working state of the operator. Do not use it: its fields can change in any release.'
+                properties:
+                  dataID:
+                    description: Digest of the UID of the namespace kube-system in etcd. It changes if Kubernetes
+                      is reinstalled.
+                    maxLength: 512
+                    type: string
+                  discoveredEndpoints:
+                    description: Client URLs from the member list that have responded, and are not in spec.endpoints.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  timelines:
+                    description: Start of each timeline as TIMELINE.CLUSTER.TIME/timeline, oldest first.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              members:
+                description: The members, according to etcd's member list.
+                items:
+                  description: An entry of etcd's member list.
+                  properties:
+                    name:
+                      description: Name of the member.
+                      maxLength: 512
+                      type: string
+                    role:
+                      description: Role of the member. Omitted if it did not respond.
+                      enum:
+                      - Leader
+                      - Follower
+                      - Learner
+                      type: string
+                    url:
+                      description: Client URL at which the member responded. Omitted if it did not respond.
+                      maxLength: 512
+                      type: string
+                    version:
+                      description: etcd version of the member.
+                      maxLength: 512
+                      type: string
+                  required:
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              message:
+                description: Explanation of the phase, including any action to take.
+                maxLength: 4096
+                type: string
+              observedGeneration:
+                description: The metadata.generation that this status is based on. It is -1 until the operator has
+                  processed the object.
+                type: integer
+              phase:
+                description: 'State in one word. Pending: etcd has not been checked yet. Ready: a quorum responds,
+                  and can be backed up. Degraded: the same, but a problem needs attention. Unavailable: etcd is
+                  unreachable, has no quorum, or cannot be used. Unknown: the pod that checks etcd does not run
+                  or respond.'
+                enum:
+                - Pending
+                - Ready
+                - Degraded
+                - Unavailable
+                - Unknown
+                type: string
+              quorum:
+                description: Number of responding voters out of all voters, such as 3/3.
+                maxLength: 512
+                type: string
+              quota:
+                anyOf:
+                - type: integer
+                - type: string
+                description: etcd's storage quota. Omitted before etcd 3.6, which does not report it.
+                maxLength: 32
+                x-kubernetes-int-or-string: true
+              timelineID:
+                description: ID of the timeline that new backups belong to. It changes if etcd is reinstalled or
+                  restored.
+                maxLength: 512
+                type: string
+              version:
+                description: Lowest etcd version that any responding member runs.
+                maxLength: 512
+                type: string
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must have at most 42 characters: helper pods are named after it'
+          rule: size(self.metadata.name) <= 42
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -10329,6 +10821,15 @@ rules:
   - get
   - list
   - watch
+- apiGroups:
+  - externaletcd.io
+  resources:
+  - unmanagedetcds
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
 - apiGroups:
   - externaletcd.io
   resources:
@@ -10411,6 +10912,7 @@ rules:
   - etcdkeyrestores/status
   - apiserverbindings/status
   - etcdmigrations/status
+  - unmanagedetcds/status
   verbs:
   - patch
 - apiGroups:

@@ -18,9 +18,19 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 
 ROOT = Path(__file__).resolve().parent.parent
-KINDS = (EtcdCluster, EtcdBackup, EtcdBackupSchedule, EtcdRestore, EtcdKeyRestore, ApiServerBinding, EtcdMigration)
+KINDS = (
+    EtcdCluster,
+    EtcdBackup,
+    EtcdBackupSchedule,
+    EtcdRestore,
+    EtcdKeyRestore,
+    ApiServerBinding,
+    EtcdMigration,
+    UnmanagedEtcd,
+)
 #: The chart has its own copy, because Helm reads only files inside the chart.
 CRD_FOLDERS = (Path("crds"), CHART.relative_to(ROOT) / "files" / "crds")
 HEADER = "# Generated from operator/etcd_operator/api by hack/generate; edit the models instead.\n"

@@ -34,6 +34,7 @@ PREFIXES = {
     "etcdbackupschedules": "/apis/externaletcd.io/v1alpha1",
     "etcdmigrations": "/apis/externaletcd.io/v1alpha1",
     "etcdkeyrestores": "/apis/externaletcd.io/v1alpha1",
+    "unmanagedetcds": "/apis/externaletcd.io/v1alpha1",
     "etcdrestores": "/apis/externaletcd.io/v1alpha1",
     "apiserverbindings": "/apis/externaletcd.io/v1alpha1",
     "statefulsets": "/apis/apps/v1",

@@ -82,6 +82,7 @@ def create_controllers(
     from etcd_operator.controllers.migration.controller import EtcdMigrationController
     from etcd_operator.controllers.restore.controller import EtcdRestoreController
     from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+    from etcd_operator.controllers.unmanaged.controller import UnmanagedEtcdController
 
     context = Context(
         kube=kube,
@@ -101,6 +102,7 @@ def create_controllers(
         EtcdRestoreController(context),
         EtcdKeyRestoreController(context),
         EtcdMigrationController(context),
+        UnmanagedEtcdController(context),
     )
 
 

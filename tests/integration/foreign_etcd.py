@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from aetcd import rpc
 
-from etcd_operator.agent.migration.credentials import Credentials
+from etcd_operator.agent.common.credentials import Credentials
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
@@ -80,7 +80,7 @@ class ForeignEtcd:
         return str(folder)
 
     def endpoint(self, index: int = 0) -> Endpoint:
-        return Credentials.read(self.connection).endpoint(self.urls[index])
+        return Credentials.read(self.connection.tls_folder, self.connection.password_folder).endpoint(self.urls[index])
 
     async def send(self, method: str, request: Any) -> Any:
         return await self.client.send(self.endpoint(), method, request)

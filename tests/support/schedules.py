@@ -3,13 +3,17 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from etcd_operator.api.cluster.status import Bootstrap
 from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.core.backup.etcd_access import EtcdAccess
 from etcd_operator.core.backup.succession import Contents
 
 #: The default schedule runs every 30 minutes. It is created at 08:30 and observed at 09:01.
 SCHEDULE_CREATED_AT = datetime(2026, 11, 21, 8, 30, tzinfo=UTC)
 NOW = datetime(2026, 11, 21, 9, 1, tzinfo=UTC)
+ETCD_ACCESS = EtcdAccess(name="a", clients=("a:2379",), has_tls=True, tls_secret="a-client")
+BOOTSTRAP = Bootstrap(cluster_id="e1", id="i1")
 
 
 def manifest(*, status: dict[str, Any] | None = None, **spec: Any) -> dict[str, Any]:

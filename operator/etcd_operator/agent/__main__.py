@@ -63,6 +63,7 @@ def _build_parser() -> argparse.ArgumentParser:
     compare.add_argument("certificate", type=Path, help="Directory with the client certificate.")
 
     add("record", "continuous.recorder:main", "Store every revision of an etcd cluster in segments.")
+    add("monitor", "monitor.main:main", "Check an etcd that the operator does not run, and serve the result.")
     add("prune", "continuous.prune:main", "Delete a backup and the segments that only it needs.")
     for command in (
         add("replay-fetch", "restore.replay_check:prepare_main", "Merge the segments between two backups for a test."),

@@ -11,8 +11,8 @@ from etcd_operator.api.base import (
     STATUS_COLUMN,
     ApiModel,
     Column,
+    EtcdReference,
     KindInfo,
-    LocalObjectReference,
     Rule,
     Time,
 )
@@ -43,8 +43,8 @@ class EtcdBackupSpec(ApiModel):
         *TEST_RESTORE_RULES,
     )
 
-    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
-    """EtcdCluster to back up, in the same namespace. Immutable."""
+    cluster_ref: Annotated[EtcdReference, _IMMUTABLE]
+    """EtcdCluster or UnmanagedEtcd to back up, in the same namespace. Immutable."""
     store: Annotated[Store, _IMMUTABLE]
     """Storage for the backup. The backup is stored under the name of this EtcdBackup. Immutable."""
     encryption: Annotated[Encryption, _IMMUTABLE] | None = None

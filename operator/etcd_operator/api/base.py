@@ -153,6 +153,19 @@ class LocalObjectReference(ApiModel):
     """Name of the object."""
 
 
+EtcdKind = Literal["EtcdCluster", "UnmanagedEtcd"]
+
+
+class EtcdReference(LocalObjectReference):
+    """A reference to an EtcdCluster or an UnmanagedEtcd in the same namespace."""
+
+    kind: EtcdKind = "EtcdCluster"
+    """Kind of the object."""
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+
 class Condition(ApiModel):
     """One aspect of the current state of the object."""
 

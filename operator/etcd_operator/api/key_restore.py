@@ -12,8 +12,8 @@ from etcd_operator.api.base import (
     STATUS_COLUMN,
     ApiModel,
     Column,
+    EtcdReference,
     KindInfo,
-    LocalObjectReference,
     Rule,
     Time,
 )
@@ -89,11 +89,16 @@ class EtcdKeyRestoreSpec(ApiModel):
             "may have only a prefix if mode is Replace",
             field_path=".keys",
         ),
+        Rule(
+            "self.mode != 'Replace' || self.clusterRef.kind != 'UnmanagedEtcd'",
+            "must be Missing for an UnmanagedEtcd: the operator never overwrites or deletes its keys",
+            field_path=".mode",
+        ),
         Rule("has(self.expiresAfter) == has(oldSelf.expiresAfter)", _IMMUTABLE.message, field_path=".expiresAfter"),
     )
 
-    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
-    """EtcdCluster to write to. It keeps running. Immutable."""
+    cluster_ref: Annotated[EtcdReference, _IMMUTABLE]
+    """EtcdCluster to write to, or an UnmanagedEtcd with spec.allowUndelete. It keeps running. Immutable."""
     from_: Annotated[Source, Field(alias="from"), _IMMUTABLE]
     """Data to read. It must be from this cluster, or from one that the cluster was restored from. Immutable.
 

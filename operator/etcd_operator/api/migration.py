@@ -21,12 +21,11 @@ from etcd_operator.api.cel import duration_between, immutable
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
-from etcd_operator.api.store import HOST_PATTERN
 from etcd_operator.api.units import Duration, Quantity
+from etcd_operator.api.unmanaged import EtcdConnection
 
 #: The names of the EtcdRestore, the claim and the helper pods are derived from the name of the EtcdMigration.
 MAX_MIGRATION_NAME_LENGTH = 32
-MAX_SOURCE_ENDPOINTS = 9
 
 #: Label on the objects that an EtcdMigration creates. The value is its name.
 MIGRATION_LABEL = "externaletcd.io/migration"
@@ -49,49 +48,10 @@ CANCELABLE_PHASES = ("Preparing", "Copying", "Restoring", "Verifying")
 #: The phases after the decision to let the target accept writes.
 COMMITTED_PHASES = ("Switching", "Completed")
 
-_Endpoint = Annotated[
-    str,
-    Field(max_length=300),
-    Rule(
-        f"self.matches(r'^https?://{HOST_PATTERN}:[0-9]{{1,5}}/?$')",
-        "must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379",
-    ),
-]
-
 
 def _is_not_in(*phases: str) -> str:
     """Return CEL that checks whether the stored object is in none of the phases."""
     return f"!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in {list(phases)})"
-
-
-class MigrationSource(ApiModel):
-    """The etcd cluster to copy. Helper pods in this namespace connect to it."""
-
-    rules: ClassVar[tuple[Rule, ...]] = (
-        Rule(
-            "self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))",
-            "must all have the same scheme",
-            field_path=".endpoints",
-        ),
-        Rule(
-            "!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith('http:'))",
-            "has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints, or omit tlsRef",
-            field_path=".tlsRef",
-        ),
-    )
-
-    endpoints: Annotated[
-        tuple[_Endpoint, ...], Field(min_length=1, max_length=MAX_SOURCE_ENDPOINTS, json_schema_extra=ATOMIC)
-    ]
-    """Client URLs of the members, such as https://192.0.2.1:2379.
-
-    Address the members directly. While the cutover blocks writes, the members are not ready, so a Service or a load
-    balancer stops routing to them.
-    """
-    tls_ref: LocalObjectReference | None = None
-    """Secret with the source's CA in ca.crt and, optionally, a client certificate in tls.crt and tls.key."""
-    password_ref: LocalObjectReference | None = None
-    """Secret with the keys username and password. The user needs the root role."""
 
 
 class KubeadmMigration(KubeadmTarget):
@@ -110,7 +70,7 @@ class KubeadmMigration(KubeadmTarget):
 class EtcdMigrationSpec(ApiModel):
     """Desired state of the migration."""
 
-    source: MigrationSource
+    source: EtcdConnection
     """The etcd cluster to copy. Its data is never changed or deleted. Immutable during and after a cutover."""
     cluster_ref: Annotated[LocalObjectReference, immutable("delete this EtcdMigration and create another")]
     """The target: an empty EtcdCluster in the same namespace. Helper pods use its spec.helpers. Immutable."""

@@ -13,8 +13,8 @@ from etcd_operator.api.base import (
     STATUS_COLUMN,
     ApiModel,
     Column,
+    EtcdReference,
     KindInfo,
-    LocalObjectReference,
     Rule,
     Time,
 )
@@ -48,9 +48,15 @@ class EtcdRestoreSpec(ApiModel):
 
     rules: ClassVar[tuple[Rule, ...]] = (
         Rule("has(self.expiresAfter) == has(oldSelf.expiresAfter)", _IMMUTABLE.message, field_path=".expiresAfter"),
+        Rule(
+            "self.clusterRef.kind == 'EtcdCluster'",
+            "must be EtcdCluster: the operator never replaces the data of an UnmanagedEtcd. Write a file with kubectl "
+            "etcd snapshot and restore it with etcdutl, or create an EtcdCluster with spec.bootstrap.from",
+            field_path=".clusterRef.kind",
+        ),
     )
 
-    cluster_ref: Annotated[LocalObjectReference, _IMMUTABLE]
+    cluster_ref: Annotated[EtcdReference, _IMMUTABLE]
     """EtcdCluster to restore in place. Its current data is retained for rollback. Immutable.
 
     Its spec, names, Services, certificates and clients do not change. Writes after the recovery point are lost.

@@ -11,8 +11,8 @@ from etcd_operator.api.base import (
     STATUS_COLUMN,
     ApiModel,
     Column,
+    EtcdReference,
     KindInfo,
-    LocalObjectReference,
     Rule,
     Time,
 )
@@ -61,10 +61,10 @@ class EtcdBackupScheduleSpec(ApiModel):
     rules: ClassVar[tuple[Rule, ...]] = TEST_RESTORE_RULES
 
     cluster_ref: Annotated[
-        LocalObjectReference,
+        EtcdReference,
         immutable("retention would delete the backups of the previous cluster. Create another schedule"),
     ]
-    """EtcdCluster to back up, in the same namespace. Immutable."""
+    """EtcdCluster or UnmanagedEtcd to back up, in the same namespace. Immutable."""
     schedule: CronExpression
     """Cron expression (minute, hour, day of month, month, day of week), or @hourly, @daily, @weekly, @monthly, @yearly.
 

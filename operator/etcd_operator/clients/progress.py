@@ -5,7 +5,10 @@ A pod that does not respond is not an error: it may have just started, or a Netw
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
+from typing import TypeVar
+
+from pydantic import TypeAdapter
 
 from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 from etcd_operator.core.helper.progress import (
@@ -28,6 +31,11 @@ PROGRESS_TTL_SECONDS = 1.0
 LAST_REPORT_TTL_SECONDS = 30.0
 #: No container of a helper pod listens on this port.
 UNUSED_PORT = 8089
+
+#: Limits of a request for the report of a recorder or a monitor.
+REPORT_TIMEOUT_SECONDS, MAX_REPORT_BYTES = 3.0, 128 * 1024
+
+T = TypeVar("T")
 
 #: Queries the pod with the given IP address. See `fetch_progress`.
 ProgressFetcher = Callable[[str], Awaitable[ProgressReport | NoProgress]]
@@ -100,3 +108,14 @@ async def _connect(address: str, port: int) -> AsyncIterator[asyncio.StreamReade
         yield reader
     finally:
         writer.close()
+
+
+async def fetch_json(address: str, adapter: TypeAdapter[T], port: int = PROGRESS_PORT) -> T | None:
+    """Ask a long-running helper pod for its report. Return None if it is unreachable or its response is invalid."""
+    try:
+        async with asyncio.timeout(REPORT_TIMEOUT_SECONDS):
+            reader, writer = await asyncio.open_connection(address, port, limit=MAX_REPORT_BYTES)
+            with closing(writer):
+                return adapter.validate_json(await reader.readline())
+    except (OSError, ValueError):  # TimeoutError is an OSError
+        return None

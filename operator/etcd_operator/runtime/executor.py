@@ -197,3 +197,12 @@ class Executor:
                 "If the namespace denies traffic by default, the pods fail until another policy allows their traffic.",
             )
             self.context.events.emit(self.raw, "Warning", "NetworkPolicyRejected", message)
+
+
+class HelperExecutor(Executor):
+    """For a controller that applies only helpers, such as a Deployment of the agent."""
+
+    async def send(self, step: Step) -> None:
+        if isinstance(step, Apply):
+            step = replace(step, manifest=await self.complete_helper(step.manifest))
+        await super().send(step)

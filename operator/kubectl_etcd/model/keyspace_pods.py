@@ -9,13 +9,8 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster, EtcdClusterSpec
 from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.api.store import Store
-from etcd_operator.core.backup.store_access import (
-    AGENT_USER,
-    ETCD_CLIENT_PATH,
-    StoreAccess,
-    with_etcd_client,
-    with_identity,
-)
+from etcd_operator.core.backup.etcd_access import etcd_access
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, with_identity
 from etcd_operator.core.backup.store_pod import StoreTask
 from etcd_operator.core.helper.pod import IDLE_COMMAND, Purpose, helper_pod, with_pull_secrets
 from etcd_operator.core.helper.settings import apply_settings, helper_settings
@@ -25,7 +20,6 @@ from etcd_operator.core.keyspace.usage import UsageTask
 from etcd_operator.core.kube.names import Manifest, etcdctl_labels
 from etcd_operator.core.kube.pod_security import restricted_pod
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.model.members import has_client_tls
 
 #: Ends a pod that hangs, or whose plugin was killed.
 _DEADLINE_SECONDS, _READER_DEADLINE_SECONDS = 3600, 6 * 3600
@@ -38,17 +32,17 @@ def known_prefixes(cluster: EtcdCluster | None) -> tuple[str, ...]:
 
 def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus) -> Manifest:
     """Build the pod that measures a member's database. Raises `CommandError` if the cluster has no member yet."""
-    status, has_tls = cluster.status, has_client_tls(cluster)
-    if not (status.bootstrap and status.endpoints and status.endpoints.members):
-        raise CommandError(f"EtcdCluster {cluster.metadata.name} has no running member. Pass --from or --from-file.")
-    addresses = (url.partition("://")[2] for url in status.endpoints.members)
+    etcd = etcd_access(cluster.metadata.name, cluster.spec, cluster.status)
+    if not (cluster.status.bootstrap and etcd.members):
+        raise CommandError(f"{etcd.kind} {etcd.name} has no running member. Pass --from or --from-file.")
     task = UsageTask(
-        endpoints={address.partition(".")[0]: address for address in addresses},
-        cluster_id=status.bootstrap.cluster_id,
-        certificate=ETCD_CLIENT_PATH if has_tls else "",
+        endpoints=etcd.members,
+        cluster_id=cluster.status.bootstrap.cluster_id,
+        certificate=etcd.certificate,
+        password=etcd.password,
         prefixes=known_prefixes(cluster),
     )
-    access = with_etcd_client(StoreAccess(env=()), cluster.metadata.name, has_tls=has_tls)
+    access = etcd.add_to(StoreAccess(env=()))
     access, container = keyspace_container(access, agent.image, "usage", _encode(task))
     spec = {
         "activeDeadlineSeconds": _DEADLINE_SECONDS,
@@ -57,8 +51,8 @@ def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus) -> Manifes
         "volumes": list(access.volumes),
     }
     pod = helper_pod(Purpose.USAGE, task.cluster_id, metadata={"name": name}, spec=spec, containers=[container])
-    # With these labels, the cluster's own NetworkPolicies let the pod reach the members.
-    pod["metadata"]["labels"] |= etcdctl_labels(cluster.metadata.name)
+    if etcd.is_managed:  # With these labels, the cluster's own NetworkPolicies let the pod reach the members.
+        pod["metadata"]["labels"] |= etcdctl_labels(cluster.metadata.name)
     return with_pull_secrets(apply_settings(pod, helper_settings(cluster.spec)), agent.pull_secrets)
 
 

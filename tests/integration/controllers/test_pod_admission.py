@@ -32,7 +32,7 @@ from support.builders import make_applied
 from support.fakes.api import Api
 from support.fakes.context import make_context
 from support.pod_policies import ADMISSION_API, COMMON_RULES, PROBES_ERROR, pod_policy
-from support.schedules import schedule_observation
+from support.schedules import BOOTSTRAP, ETCD_ACCESS, schedule_observation
 
 POD_CREATION = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
 
@@ -209,7 +209,7 @@ async def test_default_pods_pass_the_common_policies(tenant: Tenant, old: Manife
         member_pod(replace(applied, spec=EtcdClusterSpec(), renderings={}), {"metadata": old["metadata"]}),
         task.build_pod("agent", {}),
         relay_pod(applied, location, image="agent", directory_id="d"),
-        recorder_deployment(schedule_observation().schedule, EtcdClusterSpec(), "https://a:2379", "agent", (), ""),
+        recorder_deployment(schedule_observation().schedule, EtcdClusterSpec(), ETCD_ACCESS, "agent", (), BOOTSTRAP),
         next(item for item in installed if item and item["kind"] == "Deployment"),
     ):
         spec = {**pod_of(manifest)["spec"], "serviceAccountName": "", "priorityClassName": ""}

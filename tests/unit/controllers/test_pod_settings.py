@@ -43,7 +43,7 @@ from kubectl_etcd.model.members import client_pod
 from kubectl_etcd.model.uploads import Upload, upload_pod
 from support import backups
 from support.builders import live, make_applied, make_state, observation
-from support.schedules import schedule_observation
+from support.schedules import BOOTSTRAP, ETCD_ACCESS, schedule_observation
 
 LOCATION = BackupLocation.model_validate({"store": {"volume": {"claimName": "backups"}}, "name": "old"})
 S3_ACCESS = store_access(EtcdBackup.model_validate(backups.raw_backup()).spec.store, "old")
@@ -97,7 +97,7 @@ def key_restore_pod(applied: AppliedCluster, revision: int | None = None) -> Man
 
 def recorder_pod(applied: AppliedCluster) -> Manifest:
     schedule = schedule_observation().schedule
-    return template_of(recorder_deployment(schedule, applied.spec, "https://a:2379", "i", (), ""))
+    return template_of(recorder_deployment(schedule, applied.spec, ETCD_ACCESS, "i", (), BOOTSTRAP))
 
 
 def usage_pod(applied: AppliedCluster) -> Manifest:

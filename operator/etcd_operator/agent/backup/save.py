@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from etcd_operator.agent.backup.source import SnapshotSource, find_source, next_block, snapshot_error
+from etcd_operator.agent.common.credentials import read_endpoint
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.store.backends import open_store
@@ -49,7 +50,7 @@ class Task:
     Attributes:
         backup_uid: UID of the EtcdBackup.
         endpoints: `host:port` by member name.
-        certificate: Directory with the client certificate, or "" without TLS.
+        certificate, password: See `read_endpoint`.
         verify: "None", "Checksum" or "Restore".
     """
 
@@ -59,6 +60,7 @@ class Task:
     cluster_id: str
     endpoints: Mapping[str, str] = field(default_factory=dict)
     certificate: str = ""
+    password: str = ""
     verify: str = "Checksum"
     namespace: str = ""
     #: Entries of the EtcdCluster's restore history.
@@ -104,8 +106,9 @@ class Task:
 
     def members(self) -> dict[str, Endpoint]:
         """Return the endpoints by member name."""
-        tls = read_tls_identity(Path(self.certificate)) if self.certificate else None
-        return {name: Endpoint(address=address, tls=tls) for name, address in self.endpoints.items()}
+        return {
+            name: read_endpoint(address, self.certificate, self.password) for name, address in self.endpoints.items()
+        }
 
 
 def read_tls_identity(folder: Path) -> TLSIdentity:

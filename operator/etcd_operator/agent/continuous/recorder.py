@@ -19,7 +19,8 @@ from typing import Final
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.backup.save import read_tls_identity
+from etcd_operator.agent.common.credentials import read_endpoint
+from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.codec import Record
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
@@ -29,6 +30,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_recording, stored_name
 from etcd_operator.agent.store.settings import MountedCredentials
 from etcd_operator.agent.store.survey import Survey
+from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.history import MAX_BACKLOG_REVISIONS, Change, HistoryReader, ResponseTooLargeError
 from etcd_operator.core.backup.presence import MAX_REPORTED, present_backups
 from etcd_operator.core.backup.restore_history import timeline_id_of
@@ -37,7 +39,7 @@ from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import MAX_REPORTED_SPANS, Listing, RecorderReport, RecorderTask
 from etcd_operator.core.continuous.segments import HistoryMarker, Recording, Segment, Span, timeline_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
-from etcd_operator.core.etcd.model import Endpoint, hex_id
+from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.helper.protocol import CREDENTIALS_PATH, TASK_VARIABLE
 from etcd_operator.core.snapshot.merge import ENDED_LEASE
 
@@ -48,6 +50,8 @@ BATCH_SECONDS: Final = 0.25
 _MAX_GROUP_REVISIONS: Final = 64
 _SMALL_REVISION_BYTES: Final = 64 * 1024
 RETRY_SECONDS: Final = 1.0
+#: Each login costs etcd a bcrypt comparison.
+LOGIN_RETRY_SECONDS: Final = 10.0
 STORE_RETRY_SECONDS: Final = 5.0
 #: The store's client retries for minutes before it reports an error. The report names the store after this time.
 SLOW_UPLOAD_SECONDS: Final = 20.0
@@ -92,6 +96,7 @@ class Recorder:
         self, task: RecorderTask, connect: Callable[[], BackupStore], clock: Callable[[], float] = time.time
     ) -> None:
         self._task = task
+        self._addresses = deque((task.address, *task.other_addresses))
         self._connect = connect
         self._store = connect()
         self._clock = clock
@@ -164,22 +169,35 @@ class Recorder:
 
     async def _record_forever(self) -> None:
         while True:
+            delay_seconds = RETRY_SECONDS
             try:
                 if not self._is_backlog_full():
                     await self._record()
             except* EtcdError as errors:
-                self._note_etcd_problem(f"Cannot watch etcd at {self._task.address}: {errors.exceptions[0]}.")
+                error = errors.exceptions[0]
+                self._note_etcd_problem(f"Cannot watch etcd at {self._addresses[0]}: {error}.")
+                self._addresses.rotate(-1)
+                if isinstance(error, EtcdError) and "authentication failed" in error.detail:
+                    delay_seconds = LOGIN_RETRY_SECONDS
+            except* AgentError as errors:
+                self._note_etcd_problem(str(errors.exceptions[0]))
             except* _BacklogError:
                 self._note_etcd_problem("The store is too slow for the rate of writes.")
             if self._cutter:
                 self._cutter.flush(self._now_ms())  # etcd may never return.
-            await asyncio.sleep(RETRY_SECONDS)
+            await asyncio.sleep(delay_seconds)
 
     async def _record(self) -> None:
-        """Record until the connection fails. Each connection reads the certificate again."""
-        tls = read_tls_identity(Path(self._task.certificate)) if self._task.certificate else None
-        async with HistoryReader(Endpoint(address=self._task.address, tls=tls)) as reader:
+        """Record until the connection fails. Each connection reads the credentials again."""
+        endpoint = read_endpoint(self._addresses[0], self._task.certificate, self._task.password)
+        async with EtcdClient() as client:
+            token = await client.log_in(endpoint)
+        async with HistoryReader(endpoint, token) as reader:
             cluster_id, revision = await reader.head()
+            if self._task.cluster_id not in ("", hex_id(cluster_id)):
+                raise EtcdError(
+                    ErrorKind.OTHER, f"it has the cluster ID {hex_id(cluster_id)}, which has no timeline yet"
+                )
             cutter = self._cutter_for(cluster_id, await reader.oldest_revision(revision), revision)
             if not await reader.is_backlog_small(cluster_id, cutter.last_revision, revision):
                 cutter = self._skip_to(revision, "they are compacted, or too many to read without delaying etcd")

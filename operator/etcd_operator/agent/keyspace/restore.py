@@ -16,7 +16,7 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.backup.save import read_tls_identity
+from etcd_operator.agent.common.credentials import read_endpoint
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.continuous.merging import MergeTarget
@@ -85,13 +85,12 @@ async def _run_task(task: KeyRestoreTask, folder: Path, progress: Progress) -> d
     owner = {field: fetched[field] for field in ("namespace", "cluster", "cluster_id")}
     if refusal := describe_unusable_backup(task, replace(manifest, **owner)):
         return {"refusal": refusal}
-    tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
+    endpoint = read_endpoint(task.address, task.certificate, task.password)
     try:
         with path.open("rb") as file:
             progress.begin("Reading")
             backup = await asyncio.to_thread(CurrentKeys, file, progress.update)
             async with EtcdClient(max_value_bytes=MAX_MIGRATED_VALUE_BYTES) as client:
-                endpoint = Endpoint(address=task.address, tls=tls)
                 return await KeyRestore(task, backup, fetched["snapshot_sha256"], client, endpoint, progress).run()
     except InvalidSnapshotError as error:
         raise AgentError(error.code, f"Cannot read backup {name}. {error}", retryable=False) from error
@@ -308,7 +307,8 @@ class KeyRestore:
             raise RefusedError(
                 f"The keys need about {needed_bytes / _MIB:.1f} MiB, and the database already uses "
                 f"{report.db_size_in_use // _MIB} MiB of its quota of {quota_bytes // _MIB} MiB. Raise "
-                "spec.options.quotaBackendBytes of the EtcdCluster, or run kubectl etcd usage to see what to delete."
+                "the quota (spec.options.quotaBackendBytes of an EtcdCluster), or run kubectl etcd usage to see what "
+                "to delete."
             )
         return build_transactions(changes.writes, comparison.resource_of, self._task.limits)
 

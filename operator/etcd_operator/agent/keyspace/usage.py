@@ -13,8 +13,8 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from etcd_operator.agent.backup.member_choice import choose_member, describe_ineligible_members
-from etcd_operator.agent.backup.save import read_tls_identity
 from etcd_operator.agent.backup.source import next_block, snapshot_error
+from etcd_operator.agent.common.credentials import read_endpoint
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
@@ -24,7 +24,6 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.etcd.errors import EtcdError
-from etcd_operator.core.etcd.model import Endpoint
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_SNAPSHOT, TASK_VARIABLE, ErrorCode
 from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, UsageTask, measure_usage
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
@@ -57,10 +56,12 @@ async def _print_progress(progress: Progress) -> None:
 
 async def _download_from_member(task: UsageTask, path: Path, progress: Progress) -> str:
     """A member sends a snapshot during an alarm, and without a quorum if it has had a leader since it started."""
-    tls = read_tls_identity(Path(task.certificate)) if task.certificate else None
-    endpoints = {name: Endpoint(address=address, tls=tls) for name, address in task.endpoints.items()}
+    endpoints = {
+        name: read_endpoint(address, task.certificate, task.password) for name, address in task.endpoints.items()
+    }
     async with EtcdClient() as client:
         answers = await probe_members(client, endpoints)
+        tokens = {name: await client.log_in(endpoint) for name, endpoint in endpoints.items() if answers[name].status}
     name = choose_member(answers, cluster_id=task.cluster_id)
     if name is None:
         reasons = describe_ineligible_members(answers, cluster_id=task.cluster_id)
@@ -71,7 +72,7 @@ async def _download_from_member(task: UsageTask, path: Path, progress: Progress)
     check_node_space(path.parent, report.db_size, copies=1)
     try:
         with path.open("wb") as file:
-            async with aclosing(snapshot(endpoints[name])) as blocks:
+            async with aclosing(snapshot(endpoints[name], tokens[name])) as blocks:
                 while block := await next_block(blocks):
                     data, remaining_bytes = block
                     progress.done += await asyncio.to_thread(file.write, data)

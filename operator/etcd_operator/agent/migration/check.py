@@ -12,12 +12,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
+from etcd_operator.agent.common.credentials import Credentials
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.migration import assessment
 from etcd_operator.agent.migration.assessment import Answers, reports_of
 from etcd_operator.agent.migration.cluster import open_client, read_task
 from etcd_operator.agent.migration.content import MAX_KEYS_PER_PAGE, UNBOUNDED, encode_keys
-from etcd_operator.agent.migration.credentials import Credentials
 from etcd_operator.agent.migration.fence import alarm_blocker
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.keyspace import read_pages
@@ -45,7 +45,7 @@ CONNECT_RETRY_DELAY_SECONDS = 0.5
 async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
     """Return the facts about the source, with its blockers and warnings."""
     try:
-        credentials = Credentials.read(task.source)
+        credentials = Credentials.read(task.source.tls_folder, task.source.password_folder)
     except AgentError as error:
         return CheckResult(blockers=(CheckFinding(reason=CheckReason.INVALID_CREDENTIALS, message=str(error)),))
     answers = await _wait_for_statuses(client, credentials, task.source.endpoints)
@@ -64,7 +64,9 @@ async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
     return CheckResult(blockers=(assessment.read_blocker(errors[0]),))
 
 
-async def _read_statuses(client: EtcdClient, credentials: Credentials, urls: Sequence[str]) -> Answers:
+async def read_statuses(client: EtcdClient, credentials: Credentials, urls: Sequence[str]) -> Answers:
+    """Return each URL's Status response, or its error."""
+
     async def read(url: str) -> MemberReport | EtcdError:
         try:
             return await client.status(credentials.endpoint(url), timeout=STATUS_TIMEOUT_SECONDS)
@@ -78,7 +80,7 @@ async def _wait_for_statuses(client: EtcdClient, credentials: Credentials, urls:
     """Read the statuses, and repeat that for a limited time while no request reaches a server."""
     deadline = time.monotonic() + CONNECT_RETRY_SECONDS
     while True:
-        answers = await _read_statuses(client, credentials, urls)
+        answers = await read_statuses(client, credentials, urls)
         is_reached = any(
             isinstance(answer, MemberReport) or answer.kind in (ErrorKind.AUTH, ErrorKind.TLS)
             for answer in answers.values()
@@ -116,7 +118,7 @@ async def _inspect(
     alarms = await client.alarms(endpoint, timeout=5.0)  # This proves a quorum. A member list from etcd 3.4 does not.
     await client.user_names(endpoint)  # This proves the role root, which a snapshot requires too.
     members = await client.members(endpoint, linearizable=True)
-    answers = {**given_answers, **await _read_statuses(client, credentials, assessment.advertised_urls(given, members))}
+    answers = {**given_answers, **await read_statuses(client, credentials, assessment.advertised_urls(given, members))}
     reports = [report for report in reports_of(answers).values() if report.cluster_id == members.cluster_id]
     if not reports:
         raise EtcdError(ErrorKind.OTHER, f"{url} leads to more than one etcd cluster")
@@ -208,7 +210,9 @@ async def _check_kubernetes(task: CheckTask, client: EtcdClient, endpoint: Endpo
 
 
 async def _check_target(client: EtcdClient, target: Connection) -> CheckFinding | None:
-    answers = await _wait_for_statuses(client, Credentials.read(target), target.endpoints)
+    answers = await _wait_for_statuses(
+        client, Credentials.read(target.tls_folder, target.password_folder), target.endpoints
+    )
     if reports_of(answers):
         return None
     message = (

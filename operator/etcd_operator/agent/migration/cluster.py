@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Self, TypeVar
 
+from etcd_operator.agent.common.credentials import Credentials
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.migration.credentials import Credentials
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.limits import MAX_MIGRATED_VALUE_BYTES
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -56,7 +56,7 @@ class Cluster:
         accepts: Callable[[str], bool],
         timeout_seconds: float | None,
     ) -> None:
-        credentials = Credentials.read(connection)
+        credentials = Credentials.read(connection.tls_folder, connection.password_folder)
         self.client = client
         self.role = role
         #: By URL, in the order of preference.

@@ -170,6 +170,7 @@ class EtcdClient:
             revision=response.header.revision,
             db_size=response.dbSize,
             db_size_in_use=response.dbSizeInUse,
+            quota_bytes=max(additions.db_size_quota, 0),
             storage_version=_version(additions.storage_version),
             downgrade_target=_version(additions.downgrade_info.target_version),
             errors=tuple(error[:MAX_DETAIL_CHARS] for error in response.errors),
@@ -354,6 +355,12 @@ class EtcdClient:
             if error.kind != ErrorKind.AUTH:
                 raise
         return True
+
+    async def log_in(self, endpoint: Endpoint) -> str:
+        """Return the token for a stream, or "" if etcd requires none. This needs no quorum without a login."""
+        if endpoint.login:
+            await self.get(endpoint, b"\0", serializable=True)
+        return self.token(endpoint)
 
     def token(self, endpoint: Endpoint) -> str:
         """Return the token of the last request to the endpoint, or "" if none was needed."""

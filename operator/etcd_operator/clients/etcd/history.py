@@ -10,7 +10,7 @@ from typing import Any, Final, Self
 import grpc.aio
 from aetcd import rpc
 
-from etcd_operator.clients.etcd.client import open_channel
+from etcd_operator.clients.etcd.client import open_channel, token_metadata
 from etcd_operator.clients.etcd.limits import parse_response
 from etcd_operator.clients.etcd.messages import RoleList
 from etcd_operator.core.continuous.owners import OwnerRoles
@@ -76,12 +76,13 @@ def _etcd_errors() -> Iterator[None]:
 
 
 class HistoryReader:
-    """A connection to the etcd that is recorded."""
+    """A connection to the etcd that is recorded. `token` is from a login, or ""."""
 
-    def __init__(self, endpoint: Endpoint) -> None:
+    def __init__(self, endpoint: Endpoint, token: str = "") -> None:
         self._channel = open_channel(endpoint, grpc.aio, _STREAM_OPTIONS, max_bytes=MAX_RESPONSE_BYTES)
         self._keys = rpc.KVStub(self._channel)
         self._leases = rpc.LeaseStub(self._channel)
+        self._metadata = token_metadata(token) or ()
 
     async def __aenter__(self) -> Self:
         return self
@@ -93,7 +94,7 @@ class HistoryReader:
         """Return the cluster ID and the current revision, from a linearizable read."""
         with _etcd_errors():
             request = rpc.RangeRequest(key=b"\0", count_only=True)
-            header = (await self._keys.Range(request, timeout=_TIMEOUT_SECONDS)).header
+            header = (await self._keys.Range(request, timeout=_TIMEOUT_SECONDS, metadata=self._metadata)).header
         return header.cluster_id, header.revision
 
     async def oldest_revision(self, present_revision: int) -> int:
@@ -114,7 +115,7 @@ class HistoryReader:
         try:
             with _etcd_errors():
                 request = rpc.RangeRequest(key=b"\0", count_only=True, revision=revision)
-                await self._keys.Range(request, timeout=_TIMEOUT_SECONDS)
+                await self._keys.Range(request, timeout=_TIMEOUT_SECONDS, metadata=self._metadata)
         except EtcdError as error:
             if error.kind != ErrorKind.COMPACTED:
                 raise
@@ -125,13 +126,19 @@ class HistoryReader:
         """Return the seconds for which a lease was granted, or 0 if it has ended."""
         with _etcd_errors():
             request = rpc.LeaseTimeToLiveRequest(ID=lease_id)
-            return int((await self._leases.LeaseTimeToLive(request, timeout=_TIMEOUT_SECONDS)).grantedTTL)
+            return int(
+                (
+                    await self._leases.LeaseTimeToLive(request, timeout=_TIMEOUT_SECONDS, metadata=self._metadata)
+                ).grantedTTL
+            )
 
     async def owners(self, cluster_id: int) -> OwnerRoles:
         """List the owner roles. The request is a Raft entry, so the result is exact for the revision in its header."""
         with _etcd_errors():
             list_roles = self._channel.unary_unary("/etcdserverpb.Auth/RoleList")
-            content = await list_roles(rpc.AuthRoleListRequest().SerializeToString(), timeout=_TIMEOUT_SECONDS)
+            content = await list_roles(
+                rpc.AuthRoleListRequest().SerializeToString(), timeout=_TIMEOUT_SECONDS, metadata=self._metadata
+            )
         response = parse_response(RoleList, content)
         if response.header.cluster_id != cluster_id:
             raise EtcdError(ErrorKind.UNAVAILABLE, "another etcd cluster responded")
@@ -190,14 +197,14 @@ class HistoryReader:
     async def _count_keys(self, revision: int) -> int:
         with _etcd_errors():
             request = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=revision)
-            return int((await self._keys.Range(request, timeout=_COUNT_TIMEOUT_SECONDS)).count)
+            return int((await self._keys.Range(request, timeout=_COUNT_TIMEOUT_SECONDS, metadata=self._metadata)).count)
 
     async def _watch_events(
         self, cluster_id: int, first_revision: int, timeout_seconds: float | None = None
     ) -> AsyncGenerator[Sequence[Any], None]:
         """Yield the events of each response. The timeout applies to the whole watch."""
         create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first_revision)
-        call = rpc.WatchStub(self._channel).Watch(metadata=_REQUIRE_LEADER, timeout=timeout_seconds)
+        call = rpc.WatchStub(self._channel).Watch(metadata=(*_REQUIRE_LEADER, *self._metadata), timeout=timeout_seconds)
         try:
             with _etcd_errors():
                 await call.write(rpc.WatchRequest(create_request=create))

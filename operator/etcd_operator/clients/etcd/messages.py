@@ -14,6 +14,7 @@ _DEFINITIONS = [
         name="StatusAdditions",
         field=[
             Field(number=11, name="storage_version", type=Field.TYPE_BYTES),
+            Field(number=12, name="db_size_quota", type=Field.TYPE_INT64),
             Field(number=13, name="downgrade_info", type=Field.TYPE_MESSAGE, type_name="DowngradeInfo"),
         ],
     ),

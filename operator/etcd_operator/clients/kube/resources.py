@@ -85,6 +85,7 @@ ETCDRESTORES = _custom("EtcdRestore", "etcdrestores")
 ETCDKEYRESTORES = _custom("EtcdKeyRestore", "etcdkeyrestores")
 APISERVERBINDINGS = _custom("ApiServerBinding", "apiserverbindings")
 ETCDMIGRATIONS = _custom("EtcdMigration", "etcdmigrations")
+UNMANAGEDETCDS = _custom("UnmanagedEtcd", "unmanagedetcds")
 
 #: The kinds that an etcd cluster consists of, by name, in the order in which a reconcile reads them.
 CLUSTER_KINDS: Mapping[str, Resource] = {
@@ -102,6 +103,7 @@ OWN_KINDS: Mapping[str, Resource] = {
         ETCDKEYRESTORES,
         APISERVERBINDINGS,
         ETCDMIGRATIONS,
+        UNMANAGEDETCDS,
     )
 }
 

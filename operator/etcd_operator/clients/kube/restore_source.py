@@ -6,6 +6,7 @@ from datetime import datetime
 from itertools import chain
 
 from etcd_operator.api.backup import EtcdBackup
+from etcd_operator.api.base import EtcdReference
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.encryption import Decryption
 from etcd_operator.api.key_restore import AnyRestore, EtcdKeyRestore
@@ -16,10 +17,12 @@ from etcd_operator.api.source import Source
 from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.cache import Reader
 from etcd_operator.clients.kube.client import Kube
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, ETCDCLUSTERS, PODS, SECRETS
+from etcd_operator.clients.kube.clusters import read_cluster
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS, SECRETS
 from etcd_operator.clients.kube.store_pods import StoreRunReader
 from etcd_operator.core.backup.damage import mark_damaged, shows_damage
 from etcd_operator.core.backup.encryption import IdentitySecret, parse_identities
+from etcd_operator.core.backup.etcd_access import reference_to
 from etcd_operator.core.backup.restorable import accepted_entries, not_found_problem, restore_source_of
 from etcd_operator.core.backup.restore_history import latest_acceptances
 from etcd_operator.core.backup.store_access import store_identity
@@ -60,13 +63,13 @@ async def resolve_source(
     query = Query(name=source.name or "", target=Target(time=source.time, revision=source.revision))
     if isinstance(owner, EtcdKeyRestore):
         query = replace(query, deletion=deletion_query(owner))
-    store, origin = source.store, cluster.metadata.name
+    store, origin = source.store, reference_to(cluster)
     if source.schedule_ref:
         name = source.schedule_ref.name
         if (raw := await kube.get(ETCDBACKUPSCHEDULES, namespace, name)) is None:
             return not_found_problem("EtcdBackupSchedule", name), None
         schedule = EtcdBackupSchedule.model_validate(raw).spec
-        store, origin = schedule.store, schedule.cluster_ref.name
+        store, origin = schedule.store, schedule.cluster_ref
         query = replace(query, schedule=name)
     assert store is not None, "the CRD requires exactly one place"
     known = await read_known_cluster(kube, namespace, origin)
@@ -94,10 +97,10 @@ async def resolve_restore_source(
     return (check_related(restore, run, cluster) if run and not only_if_empty else None) or source, run
 
 
-async def read_known_cluster(reader: Reader, namespace: str, name: str) -> KnownCluster:
-    """Read the timeline ID and restore history from the EtcdCluster and its EtcdBackups."""
-    raw = await reader.get(ETCDCLUSTERS, namespace, name)
-    status = EtcdCluster.model_validate(raw).status if raw else None
+async def read_known_cluster(reader: Reader, namespace: str, reference: EtcdReference) -> KnownCluster:
+    """Read the timeline ID and restore history from the cluster and its EtcdBackups."""
+    cluster, name = await read_cluster(reader, namespace, reference), reference.name
+    status = cluster.status if cluster else None
     return known_cluster_of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))
 
 
@@ -150,6 +153,6 @@ async def find_schedules(kube: Kube, namespace: str, cluster: str) -> dict[str, 
 
     def if_own(manifest: Manifest) -> tuple[str, EtcdBackupScheduleSpec] | None:
         spec = EtcdBackupSchedule.model_validate(manifest).spec
-        return (manifest["metadata"]["name"], spec) if spec.cluster_ref.name == cluster else None
+        return (manifest["metadata"]["name"], spec) if spec.cluster_ref == EtcdReference(name=cluster) else None
 
     return dict(await kube.scan(ETCDBACKUPSCHEDULES, namespace, if_own))

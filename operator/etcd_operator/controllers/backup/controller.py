@@ -106,7 +106,7 @@ class EtcdBackupController(BaseController[BackupMemory]):
     async def _report(self, memory: BackupMemory, observed: Observation, problem: Problem | None) -> Result:
         """Update the status, and return when to reconcile again."""
         key, backup = memory.key, observed.backup
-        waits_for = [Key("EtcdCluster", key.namespace, backup.spec.cluster_ref.name)] if problem else []
+        waits_for = [Key(backup.spec.cluster_ref.kind, key.namespace, backup.spec.cluster_ref.name)] if problem else []
         self._set_dependencies(memory, *waits_for)
         if observed.is_finished:
             if not observed.is_status_current:

@@ -9,8 +9,9 @@ from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.clients.kube.backup_users import find_backup_users
+from etcd_operator.clients.kube.clusters import read_cluster
 from etcd_operator.clients.kube.errors import TooLarge
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, JOBS, PODS, PVCS, SECRETS
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, JOBS, PODS, PVCS, SECRETS
 from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.controllers.backup.resources import TEST_RESTORE_STAGES, job_name
@@ -46,9 +47,8 @@ class Observer:
             return observed
         observed = await self._with_job(observed, "save")
         if observed.job:
-            cluster = await self._cache.get(ETCDCLUSTERS, backup.metadata.namespace, backup.spec.cluster_ref.name)
-            history = KubeObject(cluster or {}).status.get("restoreHistory") or ()
-            observed = replace(observed, cluster_history=tuple(history))
+            cluster = await read_cluster(self._cache, backup.metadata.namespace, backup.spec.cluster_ref)
+            observed = replace(observed, cluster_history=(cluster.status.restore_history if cluster else None) or ())
         with suppress(TooLarge):  # Another object must not prevent a backup.
             if observed.job is None and observed.cluster:
                 return await self._with_earlier_backups(observed)
@@ -128,9 +128,7 @@ class Observer:
         return replace(observed, used_by=users.get(backup.metadata.name, ""))
 
     async def _get_cluster(self, observed: Observation) -> EtcdCluster | None:
-        backup = observed.backup
-        raw = await self._kube.get(ETCDCLUSTERS, backup.metadata.namespace, backup.spec.cluster_ref.name)
-        return EtcdCluster.model_validate(raw) if raw else None
+        return await read_cluster(self._kube, observed.backup.metadata.namespace, observed.backup.spec.cluster_ref)
 
     async def _with_claim(self, observed: Observation) -> Observation:
         namespace, volume = observed.backup.metadata.namespace, observed.backup.spec.store.volume

@@ -16,6 +16,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.restore import SAFETY_SNAPSHOT_LABEL
 from etcd_operator.api.schedule import SCHEDULE_LABEL
+from etcd_operator.core.backup.etcd_access import etcd_access
 from etcd_operator.core.backup.identity import needs_new_snapshot, stored_backup_id
 from etcd_operator.core.backup.presence import MAX_EXPECTED
 from etcd_operator.core.backup.scheduled_names import parse_schedule_name
@@ -25,14 +26,7 @@ from etcd_operator.core.backup.scratch_etcd import (
     scratch_containers,
     with_scratch_folder,
 )
-from etcd_operator.core.backup.store_access import (
-    AGENT_USER,
-    ETCD_CLIENT_PATH,
-    StoreAccess,
-    store_access,
-    with_etcd_client,
-    with_identity,
-)
+from etcd_operator.core.backup.store_access import AGENT_USER, StoreAccess, store_access, with_identity
 from etcd_operator.core.backup.store_pod import store_container
 from etcd_operator.core.continuous.protocol import PruneTask
 from etcd_operator.core.continuous.segments import timeline_of
@@ -94,8 +88,7 @@ def build_save_job(
 ) -> Manifest:
     """Build the Job that saves a snapshot of the cluster to the store. See `agent.backup.save.Task` for the options."""
     access = store_access(backup.spec.store, backup.metadata.name)
-    members = cluster.status.endpoints.members if cluster.status.endpoints else ()
-    tls = any(url.startswith("https://") for url in members)
+    etcd = etcd_access(cluster.metadata.name, cluster.spec, cluster.status)
     accepted_id = backup.spec.accept_cluster_id
     task = {
         "name": backup.metadata.name,
@@ -106,8 +99,9 @@ def build_save_job(
         "history": sorted(history),
         "safety_snapshot": SAFETY_SNAPSHOT_LABEL in backup.metadata.labels,
         "accept": accepted_id is not None and accepted_id == cluster.status.cluster_id,
-        "endpoints": {_member_name(url): url.partition("://")[2] for url in members},
-        "certificate": ETCD_CLIENT_PATH if tls else "",
+        "endpoints": etcd.members,
+        "certificate": etcd.certificate,
+        "password": etcd.password,
         "verify": backup.spec.verify,
         "recipients": backup.spec.recipients,
         "must_be_new": needs_new_snapshot(backup),
@@ -115,7 +109,7 @@ def build_save_job(
         "schedule": backup.metadata.labels.get(SCHEDULE_LABEL, ""),
         "expected": expected,
     }
-    access = with_etcd_client(access, cluster.metadata.name, has_tls=tls)
+    access = etcd.add_to(access)
     containers = [_save_container(access, image, task)]
     if backup.spec.verify == "Restore":
         access = with_scratch_folder(access)
@@ -239,11 +233,6 @@ def _save_container(access: StoreAccess, image: str, task: dict[str, Any]) -> Ma
     container["env"].append({"name": TASK_VARIABLE, "value": json.dumps(task, sort_keys=True)})
     container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     return container
-
-
-def _member_name(url: str) -> str:
-    """Return the first DNS label of a member's URL, which is the member's name."""
-    return url.partition("://")[2].partition(".")[0]
 
 
 def _test_restore_containers(

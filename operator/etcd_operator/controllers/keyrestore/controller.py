@@ -54,7 +54,10 @@ class EtcdKeyRestoreController(BaseController[Memory]):
 def _dependency_keys(restore: EtcdKeyRestore) -> list[Key]:
     """Return the objects whose changes can unblock or end the restore."""
     source = restore.spec.from_
-    names = [("EtcdCluster", restore.spec.cluster_ref.name), ("EtcdBackup", snapshot_name(restore))]
+    names: list[tuple[str, str]] = [
+        (restore.spec.cluster_ref.kind, restore.spec.cluster_ref.name),
+        ("EtcdBackup", snapshot_name(restore)),
+    ]
     names += [("EtcdBackup", source.backup_ref.name)] if source.backup_ref else []
     names += [("EtcdBackupSchedule", source.schedule_ref.name)] if source.schedule_ref else []
     return [Key(kind, restore.metadata.namespace, name) for kind, name in names]

@@ -6,8 +6,9 @@ from datetime import datetime
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
+from etcd_operator.clients.kube.clusters import read_cluster
 from etcd_operator.clients.kube.controllers import find_controllers, with_pods, with_workload
-from etcd_operator.clients.kube.resources import ETCDBACKUPS, ETCDCLUSTERS, PODS
+from etcd_operator.clients.kube.resources import ETCDBACKUPS, PODS
 from etcd_operator.clients.kube.restore_source import (
     find_damage_marks,
     find_schedules,
@@ -20,7 +21,6 @@ from etcd_operator.controllers.keyrestore.state import Observation, snapshot_nam
 from etcd_operator.core.apiserver.controllers import Controllers
 from etcd_operator.core.backup.safety_snapshot import schedule_recipients
 from etcd_operator.core.helper.protocol import Failed
-from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.undelete.request import preview_pod_name, writer_pod_name
 from etcd_operator.runtime.controller import Context
@@ -40,10 +40,9 @@ async def observe(context: Context, restore: EtcdKeyRestore, now: datetime) -> O
 async def _observe_unfinished(context: Context, observed: Observation) -> Observation:
     kube, runs = context.kube, context.store_runs
     restore, status, namespace = observed.restore, observed.restore.status, observed.restore.metadata.namespace
-    raw = await kube.get(ETCDCLUSTERS, namespace, restore.spec.cluster_ref.name)
-    if raw is None:
+    cluster = await read_cluster(kube, namespace, restore.spec.cluster_ref)
+    if cluster is None:
         return observed
-    cluster = EtcdCluster.model_validate(raw)
     source, search = await resolve_restore_source(runs, restore, cluster, observed.at)
     identity = await read_identity(kube, namespace, restore.spec.decryption)
     observed = replace(observed, cluster=cluster, source=source, search=search, identity=identity)
@@ -53,9 +52,9 @@ async def _observe_unfinished(context: Context, observed: Observation) -> Observ
         failure = run.result if isinstance(run.result, Failed) else None
         marks = await find_damage_marks(kube, restore, status.source, failure, observed.at)
         observed = replace(observed, run=run, damage_marks=marks)
-    if preview := observed.preview:
+    if (preview := observed.preview) and restore.spec.cluster_ref.kind == "EtcdCluster":
         prefix = preview.api_server_prefix or (restore.spec.keys.prefix or "").removesuffix("/")
-        observed = replace(observed, controllers=await _read_controllers(context, raw, prefix))
+        observed = replace(observed, controllers=await _read_controllers(context, cluster, prefix))
     if restore.spec.mode == "Replace" and restore.spec.confirm:
         if snapshot := await kube.get(ETCDBACKUPS, namespace, snapshot_name(restore)):
             return replace(observed, snapshot=EtcdBackup.model_validate(snapshot))
@@ -64,7 +63,8 @@ async def _observe_unfinished(context: Context, observed: Observation) -> Observ
     return observed
 
 
-async def _read_controllers(context: Context, cluster: Manifest, prefix: str) -> tuple[Controllers, ...]:
-    groups = await find_controllers(context.cache, context.settings.watch_namespaces, cluster, refresh=True)
+async def _read_controllers(context: Context, cluster: EtcdCluster, prefix: str) -> tuple[Controllers, ...]:
+    raw = cluster.model_dump(by_alias=True, exclude_none=True, mode="json", include={"metadata", "spec"})
+    groups = await find_controllers(context.cache, context.settings.watch_namespaces, raw, refresh=True)
     affected = await with_pods(context.kube, [group for group in groups if group.api_server.prefix == prefix])
     return tuple([await with_workload(context.kube, group) for group in affected])

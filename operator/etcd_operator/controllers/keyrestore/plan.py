@@ -19,10 +19,12 @@ from etcd_operator.core.apiserver.controllers import (
     restart_steps,
 )
 from etcd_operator.core.backup.encryption import identity_problem
+from etcd_operator.core.backup.etcd_access import describe_missing
 from etcd_operator.core.backup.reasons import RestoreReason
 from etcd_operator.core.backup.restorable import describe_inactivity, lifetime_of
 from etcd_operator.core.backup.safety_snapshot import build_safety_snapshot, snapshot_recipients
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, STORE_POD_POLL_SECONDS, delete_store_pod
+from etcd_operator.core.backup.unmanaged import unmanaged_spec
 from etcd_operator.core.helper.pod import mounts_claim
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
@@ -153,15 +155,24 @@ def _check_still_confirmed(observed: Observation) -> KeyRestorePlan | None:
 
 def _check_same_data(observed: Observation) -> KeyRestorePlan | None:
     """A restore never waits for a cluster, because the user has not seen the data that it would get."""
-    name = observed.restore.spec.cluster_ref.name
+    reference = observed.restore.spec.cluster_ref
     if observed.cluster is None:
-        return _fail(observed, RestoreReason.CLUSTER_NOT_FOUND, f"EtcdCluster {name} does not exist in this namespace.")
+        return _fail(observed, RestoreReason.CLUSTER_NOT_FOUND, describe_missing(reference))
     if observed.requested_cluster_id is None:
-        return _fail(observed, RestoreReason.CLUSTER_NOT_READY, f"EtcdCluster {name} has not bootstrapped.")
+        return _fail(observed, RestoreReason.CLUSTER_NOT_READY, f"{reference} has never served clients.")
     if observed.current_cluster_id != observed.requested_cluster_id:
-        cause = f"EtcdCluster {name} was created, restored or recovered after this restore was requested."
+        cause = f"{reference} was created, restored or recovered after this restore was requested."
         return _fail(observed, RestoreReason.SUPERSEDED, cause)
     return None
+
+
+def _check_writes_allowed(observed: Observation) -> KeyRestorePlan | None:
+    assert observed.cluster is not None
+    unmanaged = unmanaged_spec(observed.cluster)
+    if unmanaged is None or unmanaged.allow_undelete:
+        return None
+    cause = f"{observed.restore.spec.cluster_ref} does not allow writes. Set its spec.allowUndelete, and try again."
+    return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)
 
 
 def _check_expiry(observed: Observation) -> KeyRestorePlan | None:
@@ -321,6 +332,7 @@ _RULES: tuple[Callable[[Observation], KeyRestorePlan | None], ...] = (
     _report_outcome,
     _check_still_confirmed,
     _check_same_data,
+    _check_writes_allowed,
     _check_expiry,
     _check_cluster_active,
     _select_source,

@@ -9,15 +9,10 @@ from pydantic import TypeAdapter
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import RestoreSource
+from etcd_operator.core.backup.etcd_access import EtcdAccess, address_of, etcd_access
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.restorable import lifetime_of
-from etcd_operator.core.backup.store_access import (
-    ETCD_CLIENT_PATH,
-    StoreAccess,
-    with_etcd_client,
-    with_identity,
-    with_revision,
-)
+from etcd_operator.core.backup.store_access import StoreAccess, with_identity, with_revision
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER, StoreRun, StoreTask
 from etcd_operator.core.continuous.replay_pod import replay_stages
 from etcd_operator.core.helper.progress import Stage
@@ -44,7 +39,7 @@ _WRITE_STAGE = Stage(STORE_CONTAINER, "Writing the keys", "Writing")
 class KeyRestorePod(StoreTask):
     """`identity` names the Secret with the private keys, if any. `revision` is that of the `BackupLocation`."""
 
-    cluster: str
+    etcd: EtcdAccess
     restore: KeyRestoreTask
     identity: str | None
     revision: int | None
@@ -60,16 +55,16 @@ class KeyRestorePod(StoreTask):
         return TypeAdapter(KeyRestoreTask).dump_json(self.restore).decode()
 
     def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
-        access = with_etcd_client(
-            with_revision(access, self.revision), self.cluster, has_tls=bool(self.restore.certificate)
-        )
+        access = self.etcd.add_to(with_revision(access, self.revision))
         access = with_identity(access, self.identity) if self.identity else access
         access, container = keyspace_container(access, image, SUBCOMMAND, self._restore_json)
         return access, [container]
 
     def egress_rules(self) -> list[Manifest]:
         assert self.network is not None
-        etcd = [allow_to(pods(labels(self.cluster)), CLIENT_PORT) for labels in (selector_labels, proxy_selector)]
+        if not self.etcd.is_managed:
+            return []
+        etcd = [allow_to(pods(labels(self.etcd.name)), CLIENT_PORT) for labels in (selector_labels, proxy_selector)]
         return [*etcd, *allow_dns(), *([] if self.store.volume else [allow_object_store(self.network)])]
 
 
@@ -85,13 +80,15 @@ def expiry_of(restore: EtcdKeyRestore) -> datetime:
 def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSource, url: str) -> StoreRun:
     """Describe the pod. It writes only once the status has recorded the phase Restoring. `url` is etcd's address."""
     spec, preview = restore.spec, restore.status.preview
+    etcd = etcd_access(cluster.metadata.name, cluster.spec, cluster.status)
     confirmed = None
     if preview and restore.status.phase == "Restoring":
         confirmed = ConfirmedPreview(id=preview.id, revision=preview.revision, expires_at=expiry_of(restore))
     task = KeyRestoreTask(
         uid=restore.metadata.uid,
-        address=url.partition("://")[2],
-        certificate=ETCD_CLIENT_PATH if url.startswith("https://") else "",
+        address=address_of(url),
+        certificate=etcd.certificate,
+        password=etcd.password,
         cluster_id=restore.status.cluster_id or "",
         lineage=tuple(sorted(cluster_lineage(cluster.status))),
         sha256=source.sha256 or "",
@@ -119,7 +116,7 @@ def build_run(restore: EtcdKeyRestore, cluster: EtcdCluster, source: RestoreSour
         deadline_seconds=int(lifetime_of(spec.expires_after, source).total_seconds()),
         stages=stages,
         revision=source.location.revision,
-        cluster=cluster.metadata.name,
+        etcd=etcd,
         restore=task,
         identity=spec.decryption.identity_ref.name if spec.decryption else None,
     )

@@ -5,7 +5,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from etcd_operator.api.base import API_VERSION, MIGRATION_UID, LocalObjectReference
+from etcd_operator.api.base import API_VERSION, MIGRATION_UID, EtcdReference
 from etcd_operator.api.binding import MIGRATION_INSTRUCTIONS, BindingMigration, KubeadmTarget
 from etcd_operator.api.cluster.metadata import ExtraMetadata
 from etcd_operator.api.cluster.network import NetworkSpec
@@ -112,7 +112,7 @@ def restore_spec(migration: EtcdMigration, attempt: Attempt, *, rollback: bool =
     """Return the spec of the EtcdRestore that loads an attempt's snapshot, or of its rollback. Both have one name."""
     name = attempt_name(migration, attempt)
     return EtcdRestoreSpec(
-        cluster_ref=LocalObjectReference(name=migration.spec.cluster_ref.name),
+        cluster_ref=EtcdReference(name=migration.spec.cluster_ref.name),
         from_=InPlaceSource(before_restore=name) if rollback else InPlaceSource(store=_store(name), name=name),
         safety_snapshot=False,
     )

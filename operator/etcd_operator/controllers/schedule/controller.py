@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from etcd_operator.api.base import EtcdReference
 from etcd_operator.api.schedule import EtcdBackupScheduleStatus
 from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
@@ -191,7 +192,8 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         return plan.problem
 
     async def _observe(self, memory: ScheduleMemory, reader: Reader, raw: Manifest) -> Observation:
-        self._set_dependencies(memory, Key("EtcdCluster", memory.key.namespace, raw["spec"]["clusterRef"]["name"]))
+        reference = EtcdReference.model_validate(raw["spec"]["clusterRef"])
+        self._set_dependencies(memory, Key(reference.kind, memory.key.namespace, reference.name))
         observed = await observe(reader, raw, self._clock.now())
         store = store_identity(observed.schedule.spec.store)
         known = memory.reported if store == memory.store else RecorderState()

@@ -1,6 +1,6 @@
 """Executes the steps of an EtcdBackupSchedule."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime
 
 import structlog
@@ -17,19 +17,13 @@ from etcd_operator.controllers.schedule.plan.restore_admission import (
 from etcd_operator.controllers.schedule.state.observation import Observation
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.problem import Problem
-from etcd_operator.core.steps import Apply, Step
-from etcd_operator.runtime.executor import Executor
+from etcd_operator.runtime.executor import Executor, HelperExecutor
 
 log = structlog.get_logger(__name__)
 
 
-class ScheduleExecutor(Executor):
+class ScheduleExecutor(HelperExecutor):
     """Reports a backup whose name is taken. An EtcdBackup with that name is not one of this schedule's."""
-
-    async def send(self, step: Step) -> None:
-        if isinstance(step, Apply):
-            step = replace(step, manifest=await self.complete_helper(step.manifest))
-        await super().send(step)
 
     def grace_seconds(self, error: Exception) -> float | None:
         return 0.0 if isinstance(error, Conflict) and error.already_exists else super().grace_seconds(error)
@@ -45,7 +39,7 @@ class RestoreAdmission:
 
     async def check(self, executor: Executor, reader: Reader, observed: Observation) -> Problem | None:
         """Return the last known rejection. A dry run without an answer keeps it, so that it cannot stop backups."""
-        if observed.cluster.helpers is None:
+        if observed.cluster.helpers is None or observed.schedule.spec.cluster_ref.kind != "EtcdCluster":
             return None
         inputs = (observed.cluster.observed_generation, [backup.name for backup in observed.good_backups[-1:]])
         if inputs == self._inputs and (self._retry_at is None or observed.at < self._retry_at):

@@ -3,7 +3,6 @@
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
-from contextlib import closing
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -15,8 +14,10 @@ from etcd_operator.api.cluster.status import EtcdClusterStatus
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
 from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
-from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDCLUSTERS, PODS, PVCS
+from etcd_operator.clients.kube.clusters import read_cluster
+from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, PODS, PVCS
 from etcd_operator.clients.kube.warning_events import list_warnings
+from etcd_operator.clients.progress import fetch_json
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
 from etcd_operator.controllers.schedule.plan.expiry import expiry_pod_name, expiry_run, is_expiry_due
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test
@@ -36,8 +37,6 @@ from etcd_operator.core.kube.names import SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.runtime.controller import Context
 
-#: Limits of a request for a recorder's report.
-REPORT_TIMEOUT_SECONDS, MAX_REPORT_BYTES = 3.0, 128 * 1024
 #: A rollout has two pods. Anyone who can create pods can add more.
 MAX_RECORDER_PODS = 2
 MAX_LISTING_AGE_SECONDS = 10**9
@@ -51,10 +50,7 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
     """Parse the schedule, and read the status of its EtcdCluster and its backups."""
     schedule = EtcdBackupSchedule.model_validate(raw)
     namespace, cluster_name = schedule.metadata.namespace, schedule.spec.cluster_ref.name
-    cluster = await reader.get(ETCDCLUSTERS, namespace, cluster_name)
-    cluster_status = EtcdClusterStatus.model_validate((cluster or {}).get("status") or {})
-
-    cluster_spec = EtcdClusterSpec.model_validate(cluster.get("spec") or {}) if cluster else None
+    cluster = await read_cluster(reader, namespace, schedule.spec.cluster_ref)
 
     def parse_own_backup(manifest: Manifest) -> BackupRecord | None:
         """An earlier schedule with this name may have backed up a different EtcdCluster. Ignore those backups."""
@@ -67,8 +63,8 @@ async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
         raw=raw,
         at=now,
         backups=sort_backups(backups, now),
-        cluster=cluster_status,
-        cluster_spec=cluster_spec,
+        cluster=cluster.status if cluster else EtcdClusterStatus(),
+        cluster_spec=cluster.spec if cluster else None,
         expiry_pod=Pod.optional(await reader.get(PODS, namespace, expiry_pod_name(schedule))),
     )
     return replace(observed, store_check=await _find_store_check(reader, observed))
@@ -149,12 +145,8 @@ def _reported_catalog(report: RecorderReport | None, now: datetime) -> CatalogSu
 
 async def fetch_report(address: str, port: int = PROGRESS_PORT) -> RecorderReport | None:
     """Ask a recorder's pod for its report. Return None if it is unreachable or its response is invalid."""
-    try:
-        async with asyncio.timeout(REPORT_TIMEOUT_SECONDS):
-            reader, writer = await asyncio.open_connection(address, port, limit=MAX_REPORT_BYTES)
-            with closing(writer):
-                report = _REPORT.validate_json(await reader.readline())
-    except (OSError, ValueError):  # TimeoutError is an OSError
+    report = await fetch_json(address, _REPORT, port)
+    if report is None:
         return None
     recording = report.recording or Recording()
     spans = (*recording.spans, *recording.invalid, *filter(None, [report.idle]))

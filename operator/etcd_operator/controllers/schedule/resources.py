@@ -8,17 +8,13 @@ from collections.abc import Iterable
 from dataclasses import asdict, replace
 
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.api.cluster.status import Bootstrap
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.core.backup.store_access import (
-    AGENT_USER,
-    ETCD_CLIENT_PATH,
-    store_access,
-    store_identity,
-    with_etcd_client,
-    with_mounted_credentials,
-)
+from etcd_operator.core.backup.etcd_access import EtcdAccess
+from etcd_operator.core.backup.store_access import AGENT_USER, store_access, store_identity, with_mounted_credentials
 from etcd_operator.core.backup.store_pod import may_have_egress_rules, owned_metadata, store_container, store_pod_name
 from etcd_operator.core.continuous.protocol import RecorderTask
+from etcd_operator.core.helper.deployment import helper_deployment, with_report_port
 from etcd_operator.core.helper.pod import Purpose, helper_pod, purpose_labels
 from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE
@@ -38,11 +34,6 @@ from etcd_operator.core.kube.pod_security import restricted_pod
 
 #: The largest deletion that a watch delivers takes up to 280 MiB. See `clients.etcd.history.MAX_RESPONSE_BYTES`.
 _RECORDER_MEMORY_LIMIT = "384Mi"
-#: By default, a pod stays on a failed node for five minutes. A kube-apiserver compacts the history after that time.
-_NODE_FAILURE_TOLERATIONS = [
-    {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 20}
-    for taint in ("not-ready", "unreachable")
-]
 
 
 def recorder_name(schedule: EtcdBackupSchedule) -> str:
@@ -69,36 +60,40 @@ def backup_settings_digest(schedule: EtcdBackupSchedule) -> str:
 
 
 def recorder_deployment(
-    schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, url: str, image: str, history: Iterable[str], tag_key: str
+    schedule: EtcdBackupSchedule,
+    cluster: EtcdClusterSpec,
+    etcd: EtcdAccess,
+    image: str,
+    history: Iterable[str],
+    bootstrap: Bootstrap,
 ) -> Manifest:
     """Build the Deployment.
 
     Args:
-        url: That of the cluster's client Service, which stays the same in all operations.
         history: The history entries to store. A switch to other data starts a new pod, while the members start.
-        tag_key: See `RecorderTask`.
     """
-    spec, metadata, has_tls = schedule.spec, _metadata(schedule, cluster), url.startswith("https://")
+    spec, metadata = schedule.spec, _metadata(schedule, cluster)
     task = RecorderTask(
         namespace=schedule.metadata.namespace,
         schedule=schedule.metadata.name,
-        tag_key=tag_key,
+        tag_key=bootstrap.id,
         cluster=spec.cluster_ref.name,
-        address=url.partition("://")[2],
-        certificate=ETCD_CLIENT_PATH if has_tls else "",
+        address=etcd.clients[0],
+        other_addresses=etcd.clients[1:],
+        # The operator has not seen the data of any other cluster at these addresses, and has given it no timeline.
+        cluster_id="" if etcd.is_managed else bootstrap.cluster_id,
+        certificate=etcd.certificate,
+        password=etcd.password,
         recipients=spec.recipients,
         interval_seconds=spec.continuous.interval.total_seconds(),
         history=tuple(sorted(history)),
     )
     access = with_mounted_credentials(store_access(spec.store, schedule.metadata.name), spec.store)
-    access = with_etcd_client(access, spec.cluster_ref.name, has_tls=has_tls)
+    access = etcd.add_to(access)
     access = replace(access, env=(*access.env, {"name": TASK_VARIABLE, "value": json.dumps(asdict(task))}))
-    container = store_container(access, image, "recorder", "record")
+    container = with_report_port(store_container(access, image, "recorder", "record"))
     container["resources"]["limits"]["memory"] = _RECORDER_MEMORY_LIMIT
-    container["ports"] = [{"name": "progress", "containerPort": PROGRESS_PORT}]
     container["startupProbe"] = startup_probe(PROGRESS_PORT)
-    container["livenessProbe"] = liveness_probe(PROGRESS_PORT)
-    container["readinessProbe"] = {"tcpSocket": {"port": "progress"}, "periodSeconds": 5}
     pod = helper_pod(
         Purpose.RECORDER,
         schedule.metadata.name,
@@ -115,23 +110,10 @@ def recorder_deployment(
         containers=[container],
     )
     pod = apply_settings(pod, layer_settings(helper_settings(cluster), spec.helpers))
-    pod["spec"]["tolerations"] = [*pod["spec"].get("tolerations", ()), *_NODE_FAILURE_TOLERATIONS]
     pod["metadata"]["annotations"][SETTINGS_DIGEST] = destination_digest(schedule)
     if access.service_account:
         pod["spec"]["serviceAccountName"] = access.service_account
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "Deployment",
-        "metadata": metadata,
-        "spec": {
-            "replicas": 1,
-            "revisionHistoryLimit": 1,
-            "minReadySeconds": 5,  # The new pod needs this time to catch up.
-            "selector": {"matchLabels": recorder_selector(schedule)},
-            "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}},
-            "template": {"metadata": pod["metadata"], "spec": pod["spec"]},
-        },
-    }
+    return helper_deployment(metadata, recorder_selector(schedule), pod)
 
 
 def startup_probe(port: int, wait_seconds: int = 30) -> Manifest:
@@ -153,12 +135,6 @@ sys.exit("The recorder has not listed the store yet.")
     return {"exec": {"command": ["python3", "-S", "-c", program]}, **timing}
 
 
-def liveness_probe(port: int) -> Manifest:
-    """Build a probe that waits for the report. A TCP probe would pass while the process is frozen."""
-    program = f"import socket; socket.create_connection(('127.0.0.1', {port})).recv(1)"
-    return {"exec": {"command": ["python3", "-S", "-c", program]}, "periodSeconds": 30, "timeoutSeconds": 10}
-
-
 def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, operator_namespace: str) -> Manifest | None:
     """Build the NetworkPolicy, or return None if the EtcdCluster disables them."""
     if not cluster.network.policy.enabled:
@@ -169,7 +145,9 @@ def recorder_policy(schedule: EtcdBackupSchedule, cluster: EtcdClusterSpec, oper
     if schedule.spec.store.volume is None:
         egress.append(allow_object_store(cluster.network))
     egress += allow_dns()
-    has_egress = may_have_egress_rules(schedule.spec.helpers, cluster.network)
+    # A tenant must not gain access to an address by naming it in an UnmanagedEtcd.
+    is_managed = schedule.spec.cluster_ref.kind == "EtcdCluster"
+    has_egress = is_managed and may_have_egress_rules(schedule.spec.helpers, cluster.network)
     spec = policy_spec(selector, ingress=ingress, egress=egress if has_egress else None)
     metadata = {**_metadata(schedule, cluster), "name": recorder_policy_name(schedule)}
     return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}

@@ -17,6 +17,7 @@ from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import recovery_windows
+from etcd_operator.core.backup.etcd_access import describe_missing
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.continuous.segments import segment_folder
 from etcd_operator.core.kube.conditions import ConditionState, conditions
@@ -162,7 +163,7 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
         return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
     if observed.cluster_spec is None:
         message = (
-            f"EtcdCluster {observed.schedule.spec.cluster_ref.name} does not exist in this namespace. Create it, or "
+            f"{describe_missing(observed.schedule.spec.cluster_ref)} Create it, or "
             "recreate this schedule with another spec.clusterRef."
         )
         return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)

@@ -162,7 +162,7 @@ def advise_manual_restart(groups: Sequence[Controllers], prefixes: Iterable[str]
     manual = [group for group in groups if group.is_bound and not group.is_restartable]
     unbound = sorted(set(prefixes) - {group.api_server.prefix for group in groups})
     names = [f"ApiServerBinding {group.binding.namespace}/{group.binding.name}" for group in manual]
-    names += [f"any API server that uses the prefix {prefix} of this EtcdCluster" for prefix in unbound]
+    names += [f"any API server that uses the prefix {prefix} of this etcd" for prefix in unbound]
     if not names:
         return None
     kinds = {group.api_server.kind for group in manual} | ({"manual"} if unbound else set())

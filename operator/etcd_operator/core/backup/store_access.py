@@ -24,14 +24,13 @@ from etcd_operator.core.helper.protocol import (
 )
 from etcd_operator.core.helper.settings import HELPER_CONTAINER, PROXY_VARIABLES, helper_problems
 from etcd_operator.core.kube.merge import keyed_items
-from etcd_operator.core.kube.names import CLIENT_OF, Manifest, Names
+from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.pod_template import container_patch
 from etcd_operator.core.problem import list_names
 
 _CREDENTIALS_VOLUME, _CA_VOLUME, _BACKUPS_VOLUME = "store-credentials", "store-ca", "backups"
 _CA_PATH, _BACKUPS_PATH = "/store/ca", "/backups"
 _IDENTITY_VOLUME, _IDENTITY_PATH = "backup-identity", "/backup-identity"
-ETCD_CLIENT_PATH = "/etcd-client"
 
 #: azure-workload-identity gives a pod the identity of its ServiceAccount only if the pod has this label.
 _AZURE_IDENTITY = {"azure.workload.identity/use": "true"}
@@ -94,16 +93,6 @@ def with_mounted_credentials(access: StoreAccess, store: Store) -> StoreAccess:
     if reference is None or store.gcs:  # The key for GCS is always a file.
         return access
     mounts, volumes = secret_files(_CREDENTIALS_VOLUME, CREDENTIALS_PATH, reference.name)
-    return replace(access, mounts=(*access.mounts, *mounts), volumes=(*access.volumes, *volumes))
-
-
-def with_etcd_client(access: StoreAccess, cluster: str, *, has_tls: bool) -> StoreAccess:
-    """Add the label that the EtcdCluster's NetworkPolicies admit, and its root certificate at `ETCD_CLIENT_PATH`."""
-    access = replace(access, labels={**access.labels, CLIENT_OF: cluster})
-    if not has_tls:
-        return access
-    secret = Names(name=cluster, namespace="", domain="").client_access
-    mounts, volumes = secret_files("etcd-client", ETCD_CLIENT_PATH, secret)
     return replace(access, mounts=(*access.mounts, *mounts), volumes=(*access.volumes, *volumes))
 
 

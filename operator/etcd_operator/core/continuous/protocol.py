@@ -19,7 +19,9 @@ class RecorderTask:
         tag_key: The HMAC key for the tags in segment names. It is tied to the volumes, and never in the store.
         cluster: The name of the EtcdCluster.
         address: `host:port` of the cluster's client Service.
-        certificate: Directory with the client certificate, or "" without TLS.
+        other_addresses: Those to try in turn after a failure, for a cluster without such a Service.
+        cluster_id: The only etcd cluster ID to record, or "" to follow the cluster through its restores.
+        certificate, password: See `agent.common.credentials.read_endpoint`.
         recipients: The age public keys to encrypt for. Empty for no encryption.
         history: The entries of the cluster's restore history that relate its etcd cluster IDs.
     """
@@ -29,7 +31,10 @@ class RecorderTask:
     tag_key: str = ""
     cluster: str = ""
     address: str
+    other_addresses: tuple[str, ...] = ()
+    cluster_id: str = ""
     certificate: str = ""
+    password: str = ""
     recipients: tuple[str, ...] = ()
     interval_seconds: float
     history: tuple[str, ...] = ()

@@ -131,7 +131,8 @@ class MemberReport:
     """One member's Status response. A member responds even without a leader, so this does not prove quorum.
 
     `leader_id` is 0 if the member knows no leader. Sizes are in bytes. `storage_version` and
-    `downgrade_target` are None before etcd 3.6. `downgrade_target` is also None unless a downgrade is enabled.
+    `downgrade_target` are None before etcd 3.6, and `quota_bytes` is 0. `downgrade_target` is also None unless a
+    downgrade is enabled.
     """
 
     cluster_id: int
@@ -145,6 +146,7 @@ class MemberReport:
     revision: int
     db_size: int
     db_size_in_use: int
+    quota_bytes: int = 0
     storage_version: str | None = None
     downgrade_target: str | None = None
     errors: tuple[str, ...] = ()

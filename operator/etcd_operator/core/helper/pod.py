@@ -54,6 +54,8 @@ class Purpose(StrEnum):
     MIGRATION_LIFT = "migration-lift"
     #: Compares the target with the source. Task: the attempt ID.
     MIGRATION_VERIFY = "migration-verify"
+    #: Checks an UnmanagedEtcd. Task: a digest of its endpoints and Secrets.
+    MONITOR = "monitor"
     #: Configures the kube-apiserver on a control plane node. Task: the digest of the kube-apiserver settings.
     NODE_AGENT = "node-agent"
     #: Records every revision for a schedule. Task: the name of the schedule.

@@ -40,6 +40,8 @@ PRUNE_VARIABLE: Final = "BACKUP_PRUNE"
 RELAY_VARIABLE: Final = "BACKUP_RELAY"
 #: The mounted Secret with age identities as JSON: its name in `secret`, and its directory in `folder`.
 IDENTITY_VARIABLE: Final = "BACKUP_IDENTITY"
+#: In place of a directory with certificates: use TLS, and trust the CAs of the system.
+SYSTEM_ROOTS: Final = "system"
 #: The seconds for which the agent keeps running after it has printed its result, so that its log can still be read.
 LINGER_VARIABLE: Final = "LINGER_SECONDS"
 

@@ -37,6 +37,7 @@ RESERVED_VOLUMES = (
     "config",
     "data",
     "etcd-client",
+    "etcd-password",
     "kubernetes",
     "peer",
     "server",

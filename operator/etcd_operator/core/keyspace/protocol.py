@@ -27,7 +27,7 @@ class KeyRestoreTask:
     Attributes:
         uid: The EtcdKeyRestore's UID. The ID of the preview depends on it.
         address: `host:port` of the cluster's client Service.
-        certificate: Directory with the client certificate, or "" without TLS.
+        certificate, password: See `agent.common.credentials.read_endpoint`.
         lineage: The etcd cluster IDs that the cluster's data descends from.
         sha256: The expected digest of the snapshot, or "" if it is unknown.
         is_before_deletion: The recovery point is the revision just before the named objects' deletion began.
@@ -38,6 +38,7 @@ class KeyRestoreTask:
     uid: str
     address: str
     certificate: str = ""
+    password: str = ""
     cluster_id: str
     lineage: tuple[str, ...]
     sha256: str = ""

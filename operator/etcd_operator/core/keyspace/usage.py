@@ -27,13 +27,14 @@ class UsageTask:
 
     Attributes:
         endpoints: `host:port` by member name.
-        certificate: Directory with the client certificate, or "" without TLS.
+        certificate, password: See `agent.common.credentials.read_endpoint`.
         prefixes: Key prefixes that API servers are known to use, each with a final slash.
     """
 
     endpoints: Mapping[str, str] = field(default_factory=dict)
     cluster_id: str = ""
     certificate: str = ""
+    password: str = ""
     prefixes: tuple[str, ...] = ()
 
 

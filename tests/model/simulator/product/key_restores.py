@@ -41,7 +41,7 @@ class KeyRestores:
             "open_store": lambda _: self._bucket,
             "served_progress": lambda: nullcontext(Progress()),
             "check_node_space": lambda *_, **__: None,
-            "read_tls_identity": lambda _: None,
+            "read_endpoint": lambda address, *_: Endpoint(address=address),
             "CurrentKeys": self._read_keys,
             "EtcdClient": lambda **_: nullcontext(_Client(self, task)),
         }

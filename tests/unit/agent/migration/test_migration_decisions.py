@@ -12,10 +12,10 @@ import pytest
 from aetcd import rpc
 
 from etcd_operator.agent.backup.source import SnapshotSource
+from etcd_operator.agent.common.credentials import Credentials
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.migration import assessment, check, copy
 from etcd_operator.agent.migration.content import encode_keys
-from etcd_operator.agent.migration.credentials import Credentials
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.fence import fence_id
@@ -226,4 +226,4 @@ def test_invalid_tls_secret_is_explained(tmp_path: Path, files: dict[str, str], 
     for name, content in files.items():
         (tmp_path / name).write_bytes({"cert": one.cert_pem, "other key": other.key_pem, "junk": b"junk"}[content])
     with pytest.raises(AgentError, match=message):
-        Credentials.read(Connection(endpoints=(SERVICE,), tls_folder=str(tmp_path)))
+        Credentials.read(str(tmp_path), "")

@@ -17,13 +17,14 @@ from etcd_operator.controllers.schedule.plan.replay_check import find_due_test, 
 from etcd_operator.controllers.schedule.plan.rules import expire_backup, obsolete_backups, plan_run, validated_timetable
 from etcd_operator.controllers.schedule.plan.runs import find_due_run
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
-from etcd_operator.controllers.schedule.resources import liveness_probe, startup_probe
+from etcd_operator.controllers.schedule.resources import startup_probe
 from etcd_operator.controllers.schedule.state.observation import Observation, RecorderState
 from etcd_operator.controllers.schedule.state.recording import current_span, present_base, recovery_windows
 from etcd_operator.core.backup.key_ages import KeyAges
 from etcd_operator.core.backup.store_access import store_identity
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.continuous.segments import Recording, Span, to_milliseconds
+from etcd_operator.core.helper.deployment import liveness_probe
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload

@@ -8,6 +8,10 @@
 - apiGroups: [externaletcd.io]
   resources: [etcdbackupschedules]
   verbs: [get, list, watch]
+# patch: set the annotation with which a schedule reports that etcd has other data than its continuous backup.
+- apiGroups: [externaletcd.io]
+  resources: [unmanagedetcds]
+  verbs: [get, list, watch, patch]
 # patch: set the finalizer that stops the writes when a key restore is deleted.
 - apiGroups: [externaletcd.io]
   resources: [etcdkeyrestores]
@@ -50,6 +54,7 @@
   - etcdkeyrestores/status
   - apiserverbindings/status
   - etcdmigrations/status
+  - unmanagedetcds/status
   verbs: [patch]
 # Required to set blockOwnerDeletion if the OwnerReferencesPermissionEnforcement admission plugin is enabled.
 - apiGroups: [externaletcd.io]

@@ -33,7 +33,9 @@ def build_job_policy(observed: Observation, job: Manifest, operator_namespace: s
         egress.append(allow_object_store(network))
     ingress = [allow_progress_reads(operator_namespace)]
     selector = {"matchLabels": {JOB_NAME_LABEL: job["metadata"]["name"]}}
-    spec = policy_spec(selector, ingress=ingress, egress=None if _leaves_egress_to_namespace(observed) else egress)
+    # A tenant must not gain access to an address by naming it in an UnmanagedEtcd.
+    has_egress = observed.backup.spec.cluster_ref.kind == "EtcdCluster" and not _leaves_egress_to_namespace(observed)
+    spec = policy_spec(selector, ingress=ingress, egress=egress if has_egress else None)
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",

@@ -5,6 +5,7 @@ Except for an invalid recipient, no problem is permanent: the backup starts as s
 
 from etcd_operator.controllers.backup.state import Observation
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
+from etcd_operator.core.backup.etcd_access import describe_missing
 from etcd_operator.core.backup.identity import has_unreadable_id, is_recreated
 from etcd_operator.core.backup.reasons import BackupReason
 from etcd_operator.core.backup.store_access import backup_settings_problems, store_access
@@ -45,9 +46,10 @@ def check_image(observed: Observation) -> Problem | None:
 
 def _check_cluster(observed: Observation) -> Problem | None:
     """Wait until the EtcdCluster exists, is not hibernated, and has published its member endpoints."""
-    name = observed.backup.spec.cluster_ref.name
+    reference = observed.backup.spec.cluster_ref
+    name = reference.name
     if observed.cluster is None:
-        message = f"EtcdCluster {name} does not exist in this namespace. Create it, or delete this EtcdBackup."
+        message = f"{describe_missing(reference)} Create it, or delete this EtcdBackup."
         return Problem(reason=BackupReason.CLUSTER_NOT_FOUND, message=message)
     status = observed.cluster.status
     if status.is_down_for_hibernation:
@@ -55,7 +57,7 @@ def _check_cluster(observed: Observation) -> Problem | None:
         return Problem(reason=BackupReason.CLUSTER_HIBERNATED, message=message)
     if status.bootstrap and status.cluster_id and status.endpoints and status.endpoints.members:
         return None
-    message = f"Waiting for EtcdCluster {name} to bootstrap. Run `kubectl etcd status {name}` to see its progress."
+    message = f"Waiting for {reference} to serve clients. Run `kubectl etcd status {name}` to see its state."
     return Problem(reason=BackupReason.CLUSTER_NOT_READY, message=message)
 
 

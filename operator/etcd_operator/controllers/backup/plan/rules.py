@@ -60,7 +60,7 @@ def _start_job(observed: Observation) -> tuple[Step, ...]:
             history=with_site(observed.history, observed.site, cluster_timeline_id(observed.cluster.status)),
             expected=observed.expected,
         )
-        message = f"Backing up EtcdCluster {observed.cluster.metadata.name}."
+        message = f"Backing up {observed.backup.spec.cluster_ref}."
     create = Create(manifest=job, event=Event(type="Normal", reason="Started", message=message))
     return (*apply_policy(observed, job), *_record_cluster(observed), create)
 

@@ -36,7 +36,7 @@ def build_backup(schedule: EtcdBackupSchedule, run: Run) -> Manifest:
             "annotations": annotations,
         },
         "spec": {
-            "clusterRef": {"name": spec.cluster_ref.name},
+            "clusterRef": spec.cluster_ref.model_dump(exclude_defaults=True),
             "store": spec.store.model_dump(by_alias=True, exclude_none=True, mode="json"),
             "verify": spec.verify,
             **spec.model_dump(include={"encryption", "helpers"}, by_alias=True, exclude_defaults=True, mode="json"),

@@ -112,7 +112,7 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
     if pause.histories:
         amount = "another timeline" if len(pause.histories) == 1 else "other timelines"
         return sentences(
-            f"Retention is paused, because the store has {amount} of EtcdCluster {cluster}.",
+            f"Retention is paused, because the store has {amount} of {observed.schedule.spec.cluster_ref}.",
             "If the cluster has lost its data, restore it.",
             describe_candidates(map(candidate_of, pause.histories), query, omitted=pause.omitted),
             acceptance,

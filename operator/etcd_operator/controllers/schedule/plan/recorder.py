@@ -18,7 +18,6 @@ from etcd_operator.controllers.schedule.resources import (
 )
 from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
 from etcd_operator.controllers.schedule.state.recording import (
-    client_url,
     current_span,
     is_recording_restorable,
     reaches,
@@ -26,6 +25,7 @@ from etcd_operator.controllers.schedule.state.recording import (
     seconds_until_late,
     should_record,
 )
+from etcd_operator.core.backup.etcd_access import etcd_access
 from etcd_operator.core.backup.reasons import ScheduleReason
 from etcd_operator.core.backup.restore_history import (
     cluster_id_entries,
@@ -35,6 +35,7 @@ from etcd_operator.core.backup.restore_history import (
     with_site,
 )
 from etcd_operator.core.continuous.segments import Span, timeline_id_in
+from etcd_operator.core.helper.deployment import is_up_to_date
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.settings import rejection_advice
 from etcd_operator.core.helper.status import describe_start_problem
@@ -83,26 +84,25 @@ def plan_recorder(observed: Observation) -> tuple[Step, ...]:
         return ()
     entries = cluster_id_entries(observed.cluster.restore_history or ())
     history = with_site(entries, recorder.site, observed.known_cluster.timeline_id)
-    deployment = recorder_deployment(
-        schedule, observed.cluster_spec, client_url(observed), recorder.image, history, observed.cluster.bootstrap.id
-    )
+    spec, status = observed.cluster_spec, observed.cluster
+    etcd = etcd_access(schedule.spec.cluster_ref.name, spec, status)
+    deployment = recorder_deployment(schedule, spec, etcd, recorder.image, history, observed.cluster.bootstrap)
     policy = recorder_policy(schedule, observed.cluster_spec, recorder.operator_namespace)
     settings = digest({"deployment": deployment, "policy": policy})
-    # Applying it again fits the resources into a LimitRange that has changed.
-    is_intact = live and live.owners and live.replicas == 1 and live.condition("ReplicaFailure").status != "True"
-    if live and is_intact and live.annotations.get(SETTINGS_DIGEST) == settings:
+    if is_up_to_date(live, settings):
         return ()
     deployment["metadata"]["annotations"][SETTINGS_DIGEST] = settings
     return ApplyPolicy(manifest=policy) if policy else _delete_policy(observed), Apply(manifest=deployment)
 
 
 def report_divergence(observed: Observation) -> tuple[Step, ...]:
-    """Tell the EtcdCluster that the recorder has found another history. Its controller then starts a new timeline."""
+    """Tell the cluster that the recorder has found another history. Its controller then starts a new timeline."""
     report = observed.recorder.report
     if report is None or not observed.timeline_id or timeline_id_in(report.diverged_timeline) != observed.timeline_id:
         return ()
     body = {"metadata": {"annotations": {DIVERGED_TIMELINE: observed.timeline_id}}}
-    return (MergePatch(kind="EtcdCluster", name=observed.schedule.spec.cluster_ref.name, body=body),)
+    reference = observed.schedule.spec.cluster_ref
+    return (MergePatch(kind=reference.kind, name=reference.name, body=body),)
 
 
 def stop_unwanted_recorder(observed: Observation) -> tuple[Step, ...]:
@@ -201,8 +201,14 @@ def _has_unstored_history(observed: Observation) -> bool:
     if observed.is_suspended or not observed.cluster.is_available:
         return False
     completed = [backup for backup in observed.backups if backup.completed]
-    is_on_copied_volumes = observed.timeline_id != observed.cluster.cluster_id
-    if is_on_copied_volumes and all(backup.timeline_id != observed.timeline_id for backup in completed):
+    has_own_timeline_id = observed.timeline_id != observed.cluster.cluster_id
+    # A first base backup from before the recorder's start would need another one after it.
+    awaits_recorder = should_record(observed) and not observed.backups
+    if (
+        has_own_timeline_id
+        and not awaits_recorder
+        and all(backup.timeline_id != observed.timeline_id for backup in completed)
+    ):
         return True
     requests = set(request_entries(history)).difference(*(backup.contents.history for backup in completed))
     return bool(requests) and not _may_share_store_with_original(observed)
@@ -270,7 +276,7 @@ def find_recording_problem(observed: Observation) -> Problem | None:
     if not observed.schedule.spec.continuous.enabled or observed.is_suspended or observed.cluster_spec is None:
         return None
     if not should_record(observed):
-        return _waiting(f"Waiting for EtcdCluster {observed.schedule.spec.cluster_ref.name} to serve clients.")
+        return _waiting(f"Waiting for {observed.schedule.spec.cluster_ref} to serve clients.")
     problem = _describe_missing_base(observed) if current_span(observed) else _describe_recorder(observed)
     return problem and replace(problem, message=sentences(problem.message, describe_last_window(observed)))
 

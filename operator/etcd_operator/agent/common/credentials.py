@@ -1,4 +1,4 @@
-"""Reads a migration's etcd certificate and password from mounted Secrets. Errors never quote the Secrets' content."""
+"""Reads an etcd certificate and password from mounted Secrets. Errors never quote the Secrets' content."""
 
 import os
 import ssl
@@ -9,8 +9,7 @@ from typing import Self
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.core.etcd.model import Endpoint, Login, TLSIdentity
-from etcd_operator.core.helper.protocol import ErrorCode
-from etcd_operator.core.migration.protocol import Connection
+from etcd_operator.core.helper.protocol import SYSTEM_ROOTS, ErrorCode
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,10 +20,10 @@ class Credentials:
     login: Login | None
 
     @classmethod
-    def read(cls, connection: Connection) -> Self:
-        """Read and validate the files. Raises `AgentError`."""
-        tls = _read_tls(Path(connection.tls_folder)) if connection.tls_folder else TLSIdentity(ca=b"")
-        login = _read_login(Path(connection.password_folder)) if connection.password_folder else None
+    def read(cls, certificate: str, password: str) -> Self:
+        """Read and validate the files. See `read_endpoint` for the arguments. Raises `AgentError`."""
+        tls = TLSIdentity(ca=b"") if certificate in ("", SYSTEM_ROOTS) else _read_tls(Path(certificate))
+        login = _read_login(Path(password)) if password else None
         if not tls.ca and (system_roots := ssl.get_default_verify_paths().cafile):
             # gRPC would otherwise use the roots that were bundled with it.
             os.environ.setdefault("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", system_roots)
@@ -33,6 +32,17 @@ class Credentials:
     def endpoint(self, url: str) -> Endpoint:
         """Return the endpoint for a client URL. Raises `EtcdError` if the URL is invalid."""
         return replace(parse_endpoint(url, self.tls), login=self.login)
+
+
+def read_endpoint(address: str, certificate: str, password: str = "") -> Endpoint:
+    """Return the endpoint for `host:port` with the current credentials. Raises `AgentError`.
+
+    Args:
+        certificate: Directory with ca.crt, or tls.crt and tls.key, or all three. `SYSTEM_ROOTS`, or "" without TLS.
+        password: Directory with the files username and password, or "".
+    """
+    credentials = Credentials.read(certificate, password)
+    return Endpoint(address=address, tls=credentials.tls if certificate else None, login=credentials.login)
 
 
 def _read_tls(folder: Path) -> TLSIdentity:

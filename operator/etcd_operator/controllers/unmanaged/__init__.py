@@ -1,0 +1,1 @@
+"""The controller of UnmanagedEtcds. It only observes etcd, through a monitor pod."""
