@@ -127,12 +127,12 @@ class ForeignEtcd:
         await asyncio.gather(*(member.start() for member in self.members))
         async with asyncio.timeout(60):
             for index, member in enumerate(self.members):
-                while not await self._has_quorum(index):
+                while not await self.has_quorum(index):
                     assert member.process
                     assert member.process.returncode is None, member.last_log()
                     await asyncio.sleep(0.05)
 
-    async def _has_quorum(self, index: int) -> bool:
+    async def has_quorum(self, index: int) -> bool:
         try:
             await self.client.alarms(self.endpoint(index))
         except EtcdError:

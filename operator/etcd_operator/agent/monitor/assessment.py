@@ -7,7 +7,7 @@ from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 from etcd_operator.core.etcd.model import Member, MemberList, MemberReport, hex_id, version_key
 from etcd_operator.core.helper.monitor import EtcdFacts, MemberFacts, MonitorReport, UnmanagedReason
 
-#: Before this version, a member list is not linearizable, and the snapshot format has no replay test.
+#: Before this version, etcd cannot confirm its member list with a quorum.
 OLDEST_VERSION = (3, 5)
 _NOT_ETCD = (
     "The server is not etcd, or lacks its API for snapshots, as kine does. Back up its database with other tools."

@@ -1,0 +1,208 @@
+"""The monitor, a backup and the recorder against a real etcd that the operator does not run."""
+
+import asyncio
+import contextlib
+import shutil
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+import grpc
+import pytest
+from aetcd import rpc
+
+from etcd_operator.agent.backup.save import Task, save
+from etcd_operator.agent.catalog.selection import select_point
+from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.continuous import recorder
+from etcd_operator.agent.continuous.merging import MergeTarget
+from etcd_operator.agent.monitor.main import check
+from etcd_operator.agent.restore.fetch import fetch
+from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.segments import read_recording
+from etcd_operator.clients.etcd.client import EtcdClient
+from etcd_operator.core.backup.etcd_access import address_of
+from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.continuous.protocol import RecorderTask
+from etcd_operator.core.helper.monitor import MonitorReport, MonitorTask
+from etcd_operator.core.snapshot.database import CurrentKeys
+from integration.etcd_processes import OLDEST_SOURCE_VERSION, free_ports
+from integration.foreign_etcd import ForeignEtcd, TLSMode, foreign_etcd
+from integration.support import until
+from localcluster import versions
+from support.past import SYSTEM_NAMESPACE, stored_object
+
+pytestmark = pytest.mark.slow
+
+
+def monitor_task(etcd: ForeignEtcd, *urls: str) -> MonitorTask:
+    connection = etcd.connection
+    return MonitorTask(
+        endpoints=urls or etcd.urls, certificate=connection.tls_folder, password=connection.password_folder
+    )
+
+
+async def check_once(task: MonitorTask) -> MonitorReport:
+    async with EtcdClient() as client:
+        return await check(task, client)
+
+
+async def put(etcd: ForeignEtcd, key: bytes, value: bytes = b"value", member: int = 0) -> int:
+    response = await etcd.client.send(etcd.endpoint(member), "KV/Put", rpc.PutRequest(key=key, value=value))
+    return int(response.header.revision)
+
+
+async def test_monitor_follows_the_member_list_and_changes_nothing(tmp_path: Path) -> None:
+    async with foreign_etcd(tmp_path, size=3, tls="mutual", flags=["--quota-backend-bytes=100000000"]) as etcd:
+        revision = await put(etcd, SYSTEM_NAMESPACE, stored_object("Namespace"))
+        task = monitor_task(etcd, etcd.urls[0])
+        report = await check_once(task)
+        assert report.facts, report.message
+        assert {member.url for member in report.facts.members} == set(etcd.urls)
+        assert (report.facts.revision, report.facts.quota_bytes) == (revision, 100_000_000)
+        assert report.facts.data_id
+        assert (report.certificate_expiry or 0) > datetime.now(UTC).timestamp()
+
+        await etcd.members[0].stop()
+        task = replace(task, discovered_endpoints=etcd.urls[1:])
+
+        async def has_quorum_without_the_given_member() -> bool:
+            facts = (await check_once(task)).facts
+            return facts is not None and facts.revision == revision
+
+        await until(has_quorum_without_the_given_member)
+        await etcd.members[1].stop()
+        assert (await check_once(task)).reason == "NoQuorum"
+
+
+@pytest.mark.parametrize("version", versions.ETCD_VERSIONS)
+async def test_each_mistake_in_the_credentials_has_its_reason(tmp_path: Path, version: str) -> None:
+    async with foreign_etcd(tmp_path, version, tls="server") as etcd:
+        await etcd.send("Auth/UserAdd", rpc.AuthUserAddRequest(name="reader", password="reads"))
+        await etcd.enable_auth()
+        task = monitor_task(etcd)
+        assert (await check_once(task)).facts
+        (tmp_path / "empty").mkdir()
+        for mistake, reason, advice in (
+            (replace(task, password=""), "InvalidCredentials", "Set spec.passwordRef"),
+            (replace(task, password=etcd.login_folder("root", "typo")), "InvalidCredentials", "rejected"),
+            (replace(task, password=etcd.login_folder("reader", "reads")), "PermissionDenied", "role root"),
+            (replace(task, password=str(tmp_path / "empty")), "InvalidCredentials", "keys username and password"),
+            (replace(task, certificate="system"), "InvalidCredentials", "spec.tlsRef"),
+        ):
+            report = await check_once(mistake)
+            assert (report.reason, advice in report.message) == (reason, True), report.message
+
+
+async def test_missing_client_certificate_is_reported(tmp_path: Path) -> None:
+    async with foreign_etcd(tmp_path, tls="mutual") as etcd:
+        (tmp_path / "ca").mkdir()
+        shutil.copy(tmp_path / "client" / "ca.crt", tmp_path / "ca")
+        report = await check_once(replace(monitor_task(etcd), certificate=str(tmp_path / "ca")))
+        assert (report.facts, "spec.tlsRef" in report.message) == (None, True), report.message
+
+
+async def test_endpoints_of_two_clusters_are_refused_unless_one_was_only_discovered(tmp_path: Path) -> None:
+    async with foreign_etcd(tmp_path / "a") as first, foreign_etcd(tmp_path / "b") as second:
+        assert (await check_once(monitor_task(first, *first.urls, *second.urls))).reason == "WrongEndpoints"
+        facts = (await check_once(replace(monitor_task(first), discovered_endpoints=second.urls))).facts
+        assert facts
+        assert facts.cluster_id == await first.cluster_id()
+
+
+async def test_old_etcd_is_refused(tmp_path: Path) -> None:
+    async with foreign_etcd(tmp_path, OLDEST_SOURCE_VERSION) as etcd:
+        report = await check_once(monitor_task(etcd))
+        assert (report.reason, "3.5 or later" in report.message) == ("UnsupportedServer", True)
+
+
+@pytest.mark.parametrize("has_status", [False, True])
+async def test_server_that_is_not_etcd_is_refused(has_status: bool) -> None:
+    """kine responds to Status with an etcd version, but without a cluster ID."""
+
+    async def status(*_: object) -> bytes:
+        return bytes(rpc.StatusResponse(version="3.5.13").SerializeToString())
+
+    server, (port,) = grpc.aio.server(), free_ports(1)
+    methods = {"Status": grpc.unary_unary_rpc_method_handler(status)} if has_status else {}
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("etcdserverpb.Maintenance", methods)])
+    server.add_insecure_port(f"127.0.0.1:{port}")
+    await server.start()
+    try:
+        report = await check_once(MonitorTask(endpoints=(f"http://127.0.0.1:{port}",)))
+    finally:
+        await server.stop(None)
+    assert (report.reason, "not etcd" in report.message) == ("UnsupportedServer", True)
+
+
+@contextlib.asynccontextmanager
+async def recording(etcd: ForeignEtcd, store: Folder, cluster_id: str) -> AsyncIterator[recorder.Recorder]:
+    first, *others = map(address_of, etcd.urls)
+    task = RecorderTask(
+        namespace="ns",
+        schedule="auto",
+        cluster="a",
+        address=first,
+        other_addresses=tuple(others),
+        cluster_id=cluster_id,
+        certificate=etcd.connection.tls_folder,
+        password=etcd.connection.password_folder,
+        interval_seconds=0.2,
+    )
+    running = recorder.Recorder(task, lambda: store)
+    work = asyncio.create_task(running.run())
+
+    async def has_result() -> bool:
+        return bool(running.report().idle or running.report().problem)
+
+    try:
+        await until(has_result)
+        yield running
+    finally:
+        work.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await work
+
+
+@pytest.mark.parametrize(("tls", "flags"), [("none", ()), ("server", ("--auth-token-ttl=2",))])
+async def test_backup_with_a_password_continues_through_a_killed_member(
+    tmp_path: Path, tls: TLSMode, flags: tuple[str, ...]
+) -> None:
+    store = Folder(tmp_path / "store")
+    async with foreign_etcd(tmp_path, size=3, tls=tls, flags=flags) as etcd:
+        await etcd.enable_auth()
+        cluster_id = await etcd.cluster_id()
+        async with recording(etcd, store, cluster_id):
+            await put(etcd, b"before")
+            task = Task(
+                name="base",
+                backup_uid="u",
+                namespace="ns",
+                cluster="a",
+                cluster_id=cluster_id,
+                endpoints={address: address for address in map(address_of, etcd.urls)},
+                certificate=etcd.connection.tls_folder,
+                password=etcd.connection.password_folder,
+            )
+            await save(task, store, etcd.client, Progress())
+            await etcd.members[0].stop()
+            await until(lambda: etcd.has_quorum(1))
+            revision = await put(etcd, b"after", member=1)
+
+            async def is_stored() -> bool:
+                return (await read_recording(store, "auto")).last_revision(f"ns.{cluster_id}") == revision
+
+            await until(is_stored)
+    point = await select_point(Query(), store)
+    await fetch(store, "base", tmp_path / "latest.db", target=MergeTarget(revision=point["replayed_revision"]))
+    with (tmp_path / "latest.db").open("rb") as file:
+        assert set(CurrentKeys(file)) == {b"before", b"after"}
+
+
+async def test_recorder_stores_nothing_of_another_cluster_at_the_same_address(tmp_path: Path) -> None:
+    store = Folder(tmp_path / "store")
+    async with foreign_etcd(tmp_path) as etcd, recording(etcd, store, "e1") as running:
+        await put(etcd, b"key")
+        assert await etcd.cluster_id() in running.report().problem
+    assert (await read_recording(store, "auto")).spans == ()
