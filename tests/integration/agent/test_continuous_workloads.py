@@ -101,8 +101,10 @@ async def test_revoking_all_leases_is_an_ordinary_write(lab: Lab) -> None:
     async with lab.recording():
         await lab.put(b"permanent")
         await lab.back_up()
-        await lab.wait_until_stored(await lab.put(b"leased", lease=await lab.grant(600)))
-        for lease_id in await lab.leases():
+        lease = await lab.grant(600)
+        await lab.wait_until_stored(await lab.put(b"leased", lease=lease))
+        other_leases = (await lab.leases()).keys() - {lease}
+        for lease_id in (*other_leases, lease):  # The recorder must see no write until all leases are gone.
             await lab.revoke(lease_id)
         last = await lab.wait_until_stored(await lab.put(b"later"))
     assert await lab.restore_to(Target()) == await lab.contents(last)
