@@ -5,26 +5,61 @@ import re
 import shlex
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from devtools import environment, hosted, kube
 from devtools.demo.context import NAMESPACE, READY_TIMEOUT_SECONDS, DemoContext, DemoError
+from devtools.demo.store import enable_continuous_backup
 from devtools.hosted import HostedApiServer
+from devtools.plugin import Plugin
 from devtools.project import SAMPLES
 
 BINDING = SAMPLES / "apiserverbinding-hosted.yaml"
-CLAIM = {
-    "apiVersion": "v1",
-    "kind": "PersistentVolumeClaim",
-    "metadata": {"name": "backups"},
-    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
-}
+HOSTED_KUBECTL = ("kubectl", "--context=hosted")
+PRICES = ("configmap", "prices", "-n", "shop")
+#: The same object, as `kubectl etcd` selects it.
+STORED_PRICES = ("configmap/prices", "--kube-namespace=shop")
 
 
-def bind_api_server(demo: DemoContext) -> HostedApiServer:
+@dataclass(frozen=True, slots=True)
+class HostedKubectl:
+    """Runs kubectl against the bound API server."""
+
+    demo: DemoContext
+    server: HostedApiServer
+
+    def try_run(self, *arguments: str, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
+        """Return the result, and print nothing."""
+        # Each command gets its own port, because a reset connection can end `kubectl port-forward`.
+        with _connect(self.demo, self.server) as guest:
+            return guest.try_kubectl("--context=hosted", *arguments, stdin=stdin, timeout=READY_TIMEOUT_SECONDS)
+
+    def run(self, *arguments: str, must_fail: bool = False) -> None:
+        """Print the command and its output."""
+        self.demo.screen.command(shlex.join([*HOSTED_KUBECTL, *arguments]))
+        self._show(self.try_run(*arguments), must_fail=must_fail)
+
+    def replace_with(self, *plugin_arguments: str) -> None:
+        """Pipe the output of `kubectl etcd` to `kubectl replace`. Print the pipeline and its output."""
+        plugin, replace = Plugin(self.demo.cluster.kubeconfig, NAMESPACE), ("replace", "-f", "-")
+        commands = (plugin.command(*plugin_arguments), [*HOSTED_KUBECTL, *replace])
+        self.demo.screen.command(" | ".join(map(shlex.join, commands)))
+        result = plugin.try_run(*plugin_arguments)
+        self.demo.screen.output(result.stderr)
+        if result.returncode:
+            raise DemoError(f"kubectl etcd {plugin_arguments[0]} failed. Its output is above.")
+        self._show(self.try_run(*replace, stdin=result.stdout))
+
+    def _show(self, result: subprocess.CompletedProcess[str], *, must_fail: bool = False) -> None:
+        self.demo.screen.output(result.stdout + result.stderr)
+        if bool(result.returncode) != must_fail:
+            raise DemoError(f"kubectl ended with the exit code {result.returncode}.")
+
+
+def bind_api_server(demo: DemoContext) -> HostedKubectl:
     """Start a kube-apiserver without etcd flags, and bind it. An earlier run may have done that already."""
     demo.screen.heading("6. Bind a kube-apiserver that has no etcd flags")
     server = HostedApiServer(cluster=demo.cluster, namespace=NAMESPACE)
@@ -38,7 +73,7 @@ def bind_api_server(demo: DemoContext) -> HostedApiServer:
     demo.kubectl("apply", "-f", environment.relative_path(BINDING))
     _wait_until_bound(demo)
     demo.kubectl("get", "apiserverbinding", "hosted")
-    return server
+    return HostedKubectl(demo, server)
 
 
 def _wait_until_bound(demo: DemoContext) -> None:
@@ -56,33 +91,50 @@ def _wait_until_bound(demo: DemoContext) -> None:
             printed = message
 
 
-def undo_deletion(demo: DemoContext, server: HostedApiServer) -> None:
-    """Create and back up a namespace in the bound API server, delete it, and bring it back."""
-    backup = time.strftime("demo-%Y%m%d-%H%M%S")
+def create_shop(demo: DemoContext, kubectl: HostedKubectl) -> None:
+    """Enable continuous backup, and create the objects that the next steps damage."""
+    demo.screen.heading("7. Enable continuous backup, and create a ConfigMap in that API server")
+    enable_continuous_backup(demo)
+    if kubectl.try_run("get", "namespace", "shop").returncode:
+        kubectl.run("create", "namespace", "shop")
+    if kubectl.try_run("get", *PRICES).returncode:
+        kubectl.run("create", *PRICES, "--from-literal=book=42 EUR")
+    else:  # An earlier run may have ended after its bad change.
+        kubectl.run("patch", *PRICES, '--patch={"data": {"book": "42 EUR"}}')
 
-    def try_kubectl(*arguments: str) -> subprocess.CompletedProcess[str]:
-        # Each command gets its own port, because a reset connection can end `kubectl port-forward`.
-        with _connect(demo, server) as guest:
-            return guest.try_kubectl(*arguments, timeout=READY_TIMEOUT_SECONDS)
 
-    def kubectl(*arguments: str, must_fail: bool = False) -> None:
-        demo.screen.command(shlex.join(["kubectl", "--context=hosted", *arguments]))
-        result = try_kubectl("--context=hosted", *arguments)
-        demo.screen.output(result.stdout + result.stderr)
-        if bool(result.returncode) != must_fail:
-            raise DemoError(f"kubectl {arguments[0]} ended with the exit code {result.returncode}.")
+def undo_change(demo: DemoContext, kubectl: HostedKubectl) -> None:
+    """Change the ConfigMap, find the change in the store, and apply the earlier version."""
+    demo.screen.heading("8. Make a bad change, find it, and undo it")
+    kubectl.run("patch", *PRICES, '--patch={"data": {"book": "0 EUR"}}')
+    # A resourceVersion is the etcd revision of the object's last change.
+    revision = int(kubectl.try_run("get", *PRICES, "--output=jsonpath={.metadata.resourceVersion}").stdout)
+    _show_history(demo, revision)
+    kubectl.replace_with("get", demo.etcd, *STORED_PRICES, f"--at={revision - 1}", "--output=yaml")
+    kubectl.run("get", *PRICES, "--output=jsonpath={.data.book}")
 
-    demo.screen.heading("7. Create a namespace in that API server, and take a backup")
-    if try_kubectl("get", "namespace", "shop").returncode:
-        kubectl("create", "namespace", "shop")
-        kubectl("create", "configmap", "prices", "-n", "shop", "--from-literal=book=42 EUR")
-    demo.cluster.apply(CLAIM, namespace=NAMESPACE)
-    demo.plugin("backup", demo.etcd, f"--name={backup}", "--pvc=backups")
-    demo.screen.heading("8. Delete the namespace, and bring it back while the API server keeps running")
-    kubectl("delete", "namespace", "shop")
-    kubectl("get", "namespace", "shop", must_fail=True)
-    demo.plugin("undelete", demo.etcd, "namespace/shop", f"--from={backup}", "--yes")
-    kubectl("get", "configmap", "prices", "-n", "shop", "--output=jsonpath={.data.book}")
+
+def _show_history(demo: DemoContext, revision: int) -> None:
+    """Print the history of the ConfigMap once the store has this revision."""
+    plugin, arguments = Plugin(demo.cluster.kubeconfig, NAMESPACE), ("history", demo.etcd, *STORED_PRICES)
+    demo.screen.command(shlex.join(plugin.command(*arguments)))
+    hint = f"Run `kubectl describe -n {NAMESPACE} etcdbackupschedule {demo.etcd}`."
+    for _ in demo.poll("the change to reach the store", hint=hint):
+        result = plugin.try_run(*arguments)
+        if result.returncode and "No key matches" not in result.stderr:
+            raise DemoError(f"kubectl etcd history failed: {result.stderr.strip()}")
+        if re.search(rf"\brevision {revision}\b", result.stdout):
+            demo.screen.output(result.stdout + result.stderr)
+            return
+
+
+def undo_deletion(demo: DemoContext, kubectl: HostedKubectl) -> None:
+    """Delete the namespace, and bring it back from just before the deletion."""
+    demo.screen.heading("9. Delete the namespace, and bring it back while the API server keeps running")
+    kubectl.run("delete", "namespace", "shop")
+    kubectl.run("get", "namespace", "shop", must_fail=True)
+    demo.plugin("undelete", demo.etcd, "namespace/shop", "--yes")
+    kubectl.run("get", *PRICES, "--output=jsonpath={.data.book}")
 
 
 @contextmanager

@@ -24,7 +24,7 @@ OPERATOR_LABELS = f"app.kubernetes.io/name={OPERATOR}"
 
 CLUSTER_CHANGES = f"""\
 The demo adds the following to the cluster:
-- An etcd cluster, a backup and a kube-apiserver in the namespace {NAMESPACE}
+- An etcd cluster, an object store for its backups and a kube-apiserver in the namespace {NAMESPACE}
     undo: {{kubectl}} delete namespace {NAMESPACE}"""
 OPERATOR_CHANGES = """\
 - The operator, its CRDs and its RBAC objects

@@ -1,4 +1,4 @@
-"""`hack/demo`: installs the operator, disrupts a new cluster, binds an API server to it, and undoes a deletion there.
+"""`hack/demo`: installs the operator, disrupts a new cluster, binds an API server to it, and undoes mistakes there.
 
 The demo runs the commands that it prints, and leaves everything running.
 """
@@ -12,9 +12,10 @@ from pathlib import Path
 from devtools import environment, kube
 from devtools.demo import options as demo_options
 from devtools.demo.context import NAMESPACE, DemoContext, DemoError
-from devtools.demo.control_plane import bind_api_server, undo_deletion
+from devtools.demo.control_plane import bind_api_server, create_shop, undo_change, undo_deletion
 from devtools.demo.install import SAMPLE, set_up_demo
 from devtools.demo.screen import MemberLine, Screen
+from devtools.demo.store import start_store
 from devtools.plugin import PLUGIN_PATH
 from localcluster.build import artifacts
 
@@ -139,7 +140,10 @@ def main(argv: list[str] | None = None) -> int:
         demo = set_up_demo(options, screen)
         for step in (create, write_and_read, show_even_size_rejection, delete_leader_pod):
             step(demo)
-        undo_deletion(demo, bind_api_server(demo))
+        start_store(demo)
+        hosted = bind_api_server(demo)
+        for hosted_step in (create_shop, undo_change, undo_deletion):
+            hosted_step(demo, hosted)
         print_next_steps(demo)
     except (DemoError, *environment.SETUP_ERRORS) as error:
         print(f"hack/demo: {error}", file=sys.stderr)
