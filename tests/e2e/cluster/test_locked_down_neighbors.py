@@ -53,6 +53,7 @@ def test_create_back_up_restore_undelete_and_migrate(
     assert client.run("get", "/app/greeting", "--print-value-only") == "old"
 
     start_recording(etcd, s3)  # Ready also means that the schedule's dry run of a restore was not rejected.
+    assert "/app/greeting" in plugin.run("get", "a", "--prefix=/app/")
 
     migrate(target, local)
     assert chart_etcd.client_of(target, tmp_path).run("get", "greeting", "--print-value-only") == "migrated"

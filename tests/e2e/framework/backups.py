@@ -113,11 +113,11 @@ def location_of(etcd: Etcd, s3: S3Server, backup: str) -> Manifest:
     return {"store": store_of(etcd, s3), "name": backup}
 
 
-def start_recording(etcd: Etcd, s3: S3Server) -> None:
+def start_recording(etcd: Etcd, s3: S3Server, **overrides: Any) -> None:
     """Apply a schedule with continuous backup that has the cluster's name, and wait for its first window."""
     apply_s3_secrets(etcd, s3)
     continuous = {"enabled": True, "interval": "2s"}
-    spec = {"clusterRef": {"name": etcd.name}, "schedule": "@yearly", "store": store_of(etcd, s3)}
+    spec = {"clusterRef": {"name": etcd.name}, "schedule": "@yearly", "store": store_of(etcd, s3), **overrides}
     head = {"apiVersion": "externaletcd.io/v1alpha1", "kind": "EtcdBackupSchedule", "metadata": {"name": etcd.name}}
     etcd.cluster.apply({**head, "spec": {**spec, "continuous": continuous}}, namespace=etcd.namespace)
     schedule = f"etcdbackupschedule/{etcd.name}"
