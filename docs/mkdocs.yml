@@ -87,6 +87,7 @@ nav:
       - Backup and recovery:
           - how-to/encrypt-backups.md
           - how-to/point-in-time-recovery.md
+          - how-to/history.md
           - how-to/undelete.md
           - how-to/import-snapshot.md
           - how-to/recover-quorum.md
