@@ -65,8 +65,10 @@ def allow_pods_without_exec(etcd: Etcd, user: str) -> None:
 
 def read_history(etcd: Etcd, plugin: Plugin) -> tuple[list[Any], str]:
     """Return the changes, and the log of the temporary pod after it has sent the first value."""
-    # With a time that has just passed, the command waits for the next segment.
-    command = plugin.command("history", *SELECTION, f"--at={pass_a_moment()}", "-ojson")
+    # The command waits for a segment that covers this time. Without a later write, that would take minutes.
+    moment = pass_a_moment()
+    plugin.run("ctl", "a", "--", "put", "/other", "later")
+    command = plugin.command("history", *SELECTION, f"--at={moment}", "-ojson")
     with subprocess.Popen(
         command, env=plugin.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True
     ) as process:
