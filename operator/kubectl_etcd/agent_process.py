@@ -66,8 +66,10 @@ def read_output(
             process.kill()
         errors.seek(0)
         text = errors.read()
-    cause = str(KubectlError(text)) if text.strip() else "The connection was lost, or the process was killed."
-    raise CommandError(sentences("The store was read only in part.", cause))
+    if not text.strip():
+        raise CommandError("The output is incomplete, because the connection was lost or the process was killed.")
+    error = KubectlError(text)
+    raise KubectlError(sentences("Cannot read the data.", str(error)), reason=error.reason)
 
 
 def local_environment(store_path: Path) -> tuple[dict[str, str], str]:

@@ -12,7 +12,7 @@ from pydantic import TypeAdapter
 
 from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER
-from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.catalog.selection import WAITING_FOR_SEGMENT, Query
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.pod import AGENT_COMMAND
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode
@@ -29,7 +29,7 @@ from kubectl_etcd.agent_process import (
     read_output,
 )
 from kubectl_etcd.cluster.agent import find_agent
-from kubectl_etcd.cluster.kubectl import Kubectl
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands.store import read_inventory, read_place
 from kubectl_etcd.commands.temporary import start_pod
 from kubectl_etcd.errors import CommandError
@@ -46,6 +46,7 @@ _ACTIVITIES = {
     "Merging": "Replaying segments",
     "Saving": "Saving the snapshot",
 }
+_IDLE_ADVICE = "If etcd is idle, that takes up to five minutes. Without --at, the command does not wait."
 _POD_ADVICE = "To read the store from this computer instead, pass --local and --store."
 
 
@@ -67,6 +68,7 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
             lines = _run_in_pod(cleanup, kubectl, options, task)
         else:
             lines = _run_locally(cleanup, options, task)
+        has_waited = False
         try:
             for line in lines:
                 message = parse_message(line)
@@ -75,6 +77,12 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
                 elif message:
                     show("")
                     yield message
+                elif line.startswith(WAITING_FOR_SEGMENT.encode()) and not has_waited:
+                    terminal.note(f"{WAITING_FOR_SEGMENT} {_IDLE_ADVICE}")
+                    has_waited = True
+        except KubectlError as error:
+            advice = _POD_ADVICE if error.reason == "Forbidden" else ""
+            raise CommandError(sentences(str(error), advice)) from None
         except AgentFailedError as error:
             if error.code != ErrorCode.DECRYPTION_KEY_MISSING:
                 raise

@@ -48,6 +48,7 @@ def test_past_values_travel_only_through_the_exec_stream(etcd: Etcd, s3: S3Serve
     refusal = plugin.try_run("get", *SELECTION, "--as=viewer")
     assert (refusal.returncode, refusal.stdout) == (1, "")
     assert "pods/exec" in refusal.stderr
+    assert "--local" in refusal.stderr
 
     for plural in ("pods", "networkpolicies"):
         etcd.cluster.wait_until_gone(plural, etcd.namespace, labels=TEMPORARY_OBJECTS)

@@ -16,7 +16,14 @@ from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.encryption import identities_for
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.core.catalog.listing import Catalog
-from etcd_operator.core.catalog.selection import Point, Query, is_in_next_segment, may_be_recorded_soon, select
+from etcd_operator.core.catalog.selection import (
+    WAITING_FOR_SEGMENT,
+    Point,
+    Query,
+    is_in_next_segment,
+    may_be_recorded_soon,
+    select,
+)
 from etcd_operator.core.continuous.segments import timeline_of
 from etcd_operator.core.continuous.windows import Target
 from etcd_operator.core.helper.protocol import TASK_VARIABLE, ErrorCode
@@ -87,7 +94,7 @@ async def _wait_for_point(query: Query, store: BackupStore, catalog: Catalog) ->
 
 
 async def wait_for_next_segment() -> None:
-    print("Waiting for the recorder to store the requested time.", flush=True)
+    print(WAITING_FOR_SEGMENT, flush=True)
     await asyncio.sleep(POLL_SECONDS)
 
 

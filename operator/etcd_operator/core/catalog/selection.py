@@ -35,6 +35,8 @@ NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
 CANCELED_RESTORE_AGE = timedelta(minutes=30)
 #: The names of the segments do not show which of them has a deletion, so a held backup is offered without a replay.
 LATER_WRITES_ADVICE = "To also get the writes after a backup, restore to a time just before the loss."
+#: What the agent prints while `may_be_recorded_soon` is true.
+WAITING_FOR_SEGMENT = "Waiting for the recorder to store the requested time."
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -122,16 +122,16 @@ class Counts(_Message):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Gap(_Message):
-    """A period whose writes were not recorded. `new_timeline_id` is set if another timeline follows, or else ""."""
+    """A period whose writes were not recorded. `new_timeline` is the ID of another timeline that follows, or ""."""
 
     start: datetime
     end: datetime
-    new_timeline_id: str = ""
+    new_timeline: str = ""
 
     @classmethod
     def between(cls, earlier: Position, later: Position) -> "Gap":
-        new_timeline_id = "" if later.timeline_id == earlier.timeline_id else later.timeline_id
-        return cls(start=earlier.time, end=later.time, new_timeline_id=new_timeline_id)
+        new_timeline = "" if later.timeline_id == earlier.timeline_id else later.timeline_id
+        return cls(start=earlier.time, end=later.time, new_timeline=new_timeline)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

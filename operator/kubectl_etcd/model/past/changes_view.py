@@ -22,7 +22,7 @@ _DIFF_STYLES = {"+": "green", "-": "red"}
 
 def describe_gap(gap: Gap) -> str:
     period = f"from {timestamp(gap.start)} to {timestamp(gap.end)}"
-    cause = f" Timeline {gap.new_timeline_id} follows, as after a restore." if gap.new_timeline_id else ""
+    cause = f" Timeline {gap.new_timeline} follows, as after a restore." if gap.new_timeline else ""
     return f"Gap: The writes {period} are not known one by one.{cause}"
 
 
