@@ -186,17 +186,21 @@ class Lab:
             yield running
             assert bool(running.report().diverged_timeline) == diverges, running.report().problem
 
-    async def wait_until_stored(self, revision: int = 0) -> int:
+    async def wait_until_stored(self, revision: int = 0, *, store: BackupStore | None = None) -> int:
         """Wait until the store has the revision, or else the present one, and return it."""
         revision = revision or (await self.etcd.client.status(self.endpoint)).revision
 
         async def is_stored() -> bool:
-            return any(span.last_revision >= revision for span in (await read_recording(self.store, SCHEDULE)).spans)
+            recording = await read_recording(store or self.store, SCHEDULE)
+            return any(span.last_revision >= revision for span in recording.spans)
 
         await until(is_stored)
         return revision
 
-    async def back_up(self, schedule: str = SCHEDULE) -> BackupManifest:
+    async def back_up(
+        self, schedule: str = SCHEDULE, *, store: BackupStore | None = None, recipients: tuple[str, ...] = ()
+    ) -> BackupManifest:
+        store = store or self.store
         self.backup_count += 1
         name = scheduled_name(schedule, "uid", datetime.now(UTC) + timedelta(minutes=self.backup_count))
         task = Task(
@@ -209,9 +213,20 @@ class Lab:
             certificate=self.certificate(),
             verify="Restore",
             schedule=schedule,
+            recipients=recipients,
         )
-        await save(task, self.store, self.etcd.client, Progress())
-        return await restorable_manifest(self.store, name)
+        await save(task, store, self.etcd.client, Progress())
+        return await restorable_manifest(store, name)
+
+    def api_server_flags(self) -> dict[str, str]:
+        """Return the `etcd` argument of an `ApiServer` that uses this member."""
+        files = self.certificate()
+        return {
+            "etcd-servers": self.etcd.members["m0"].client_url,
+            "etcd-cafile": f"{files}/ca.crt",
+            "etcd-certfile": f"{files}/tls.crt",
+            "etcd-keyfile": f"{files}/tls.key",
+        }
 
     # --- Replays
 

@@ -84,10 +84,9 @@ class Guest:
 
 @pytest.fixture
 async def guest(lab: Lab, tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Guest]:
-    folder, files = tmp_path / "api", lab.certificate()
+    folder = tmp_path / "api"
     folder.mkdir()
-    flags = {"etcd-cafile": f"{files}/ca.crt", "etcd-certfile": f"{files}/tls.crt", "etcd-keyfile": f"{files}/tls.key"}
-    flags["etcd-servers"] = lab.etcd.members["m0"].client_url
+    flags = lab.api_server_flags()
     if version := getattr(request, "param", None):
         flags |= {"runtime-config": "api/all=true", "feature-gates": "AllAlpha=true,AllBeta=true"}
     server = ApiServer(folder, etcd=flags, version=version or versions.KUBERNETES)
