@@ -18,7 +18,7 @@ from etcd_operator.core.problem import sentences
 
 _NO_CREDENTIALS = "No credentials are set for the store, and the pod has no cloud identity. Configure one of them."
 _CHECK_ROUTE = "Check the endpoint, and proxyURL if the store needs a proxy."
-_UNKNOWN_CA = "The certificate is signed by an unknown CA. Name that CA in caRef."
+_UNKNOWN_CA = "The certificate is signed by an unknown CA. Name that CA in caRef, or with --local in SSL_CERT_FILE."
 #: Advice by substring of the error. The first match wins.
 _ADVICE = {
     "<Code>NoSuchBucket<": "Create the bucket, or correct its name.",
