@@ -21,6 +21,7 @@ from devtools import environment, kube
 from devtools.bench import backup as bench_backup
 from devtools.bench import defrag as bench_defrag
 from devtools.bench import faults as bench_faults
+from devtools.bench import history as bench_history
 from devtools.bench import large as bench_large
 from devtools.bench import lifecycle as bench_lifecycle
 from devtools.bench import migrate as bench_migrate
@@ -227,6 +228,11 @@ def run_usage(options: argparse.Namespace) -> None:
     print_report(report, options)
 
 
+def run_history(options: argparse.Namespace) -> None:
+    """Benchmark `kubectl etcd history` on a generated store, against a smaller one."""
+    print_report(asdict(bench_history.measure(revisions=options.revisions)), options)
+
+
 def run_defrag(options: argparse.Namespace) -> None:
     """Benchmark the write gap during a defragmentation, with and without the proxies."""
     with bench_namespace(open_cluster(options)) as cluster:
@@ -395,6 +401,13 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     usage_parser = commands.add_parser("usage", parents=[common], help="measure kubectl etcd usage on a large database")
     usage_parser.add_argument("--mib", type=at_least(1), default=1024, help="data size in MiB (default: %(default)s)")
     usage_parser.set_defaults(run=run_usage)
+    history_parser = commands.add_parser(
+        "history", parents=[output], help="measure kubectl etcd history on a long continuous backup, without a cluster"
+    )
+    history_parser.add_argument(
+        "--revisions", type=at_least(10_000), default=1_000_000, help="number of revisions (default: %(default)s)"
+    )
+    history_parser.set_defaults(run=run_history)
     defrag_parser = commands.add_parser("defrag", parents=[common], help="measure the write gap of a defragmentation")
     defrag_parser.add_argument("--mib", type=at_least(1), default=256, help="data size in MiB (default: %(default)s)")
     defrag_parser.add_argument("--rounds", type=at_least(1), default=3, help="number of rounds (default: %(default)s)")
