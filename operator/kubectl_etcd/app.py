@@ -278,8 +278,9 @@ def history(
     resource: Resources = None,
     prefix: Prefix = None,
     since: Annotated[
-        str, Option(metavar="TIME", help="Start of the period: a duration such as 2h or 3d, or a time.")
-    ] = "1h",
+        str | None,
+        Option(metavar="TIME", help="Start of the period, such as 2h, 3d or a time. Default: an hour before its end."),
+    ] = None,
     backup: FromBackup = None,
     at: At = None,
     latest: Latest = False,
@@ -314,7 +315,7 @@ def history(
     with _usage_errors():
         options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
         selection = parse_selection(objects, kube_namespace or (), resource or (), prefix)
-        start = parse_since(since, datetime.now(UTC))
+        start = None if since is None else parse_since(since, datetime.now(UTC))
     if selection.objects or (prefix and not selection.selects_objects):
         show_changes(
             ctx.obj, options, selection, since=start, show_secrets=show_secrets, show_all=show_all, output=output

@@ -62,6 +62,35 @@ async def test_first_change_of_the_period_is_compared_with_an_earlier_write(past
     assert [change["revision"] for change in past.changes("deployment/web", f"--at={last - 1}")] == [last - 1]
 
 
+async def test_default_period_is_the_hour_before_its_end(past: Past) -> None:
+    await past.back_up()
+    revision = past.put(WEB, deployment(1))
+    await past.record()
+    assert [change["revision"] for change in documents(past.read("history", "deploy/web", "-ojson")[0])] == [revision]
+
+
+async def test_writes_during_the_start_of_a_base_backup_are_listed_once(past: Past) -> None:
+    revision, *_ = (past.put(WEB, deployment(replicas)) for replicas in (1, 2, 3))
+    await past.back_up(revision=revision)
+    await past.record()
+    assert [change["diff"][-1] for change in past.changes("deploy/web")] == ["+  replicas: 2", "+  replicas: 3"]
+    assert past.changes("deploy/web")[0]["diff"][-2] == "-  replicas: 1"
+
+
+async def test_deletion_that_was_undone_in_a_gap_is_not_the_start_of_a_later_one(past: Past) -> None:
+    paths = [f"configmaps/shop/{number}" for number in range(10)]
+    for path in ("namespaces/shop", *paths):
+        past.put(path, stored_object("Object"))
+    await past.back_up()
+    past.put("namespaces/shop", stored_object("Namespace", metadata={"deletionTimestamp": time_of(1)}))
+    await past.record()
+    before = past.put("namespaces/shop", stored_object("Namespace"))
+    await past.back_up()
+    past.history.write({f"/registry/{path}".encode(): None for path in paths})
+    await past.record()
+    assert [item["revisionBefore"] for item in past.changes()[0]["massDeletions"]] == [before]
+
+
 async def test_changes_during_a_gap_are_found_in_the_next_backup(past: Past) -> None:
     past.put(WEB, deployment(1))
     past.put("deployments/shop/api", deployment(1))

@@ -63,9 +63,12 @@ class Past:
         """Write or delete a key. A relative path is below /registry."""
         return self.history.write({(path if path.startswith("/") else f"/registry/{path}").encode(): value})
 
-    async def back_up(self, **fields: Any) -> None:
-        """Take a base backup. Revisions that were not recorded before are a gap."""
-        revision = self._recorded_revision = self.history.revision
+    async def back_up(self, revision: int = 0) -> None:
+        """Take a base backup. Revisions that were not recorded before are a gap.
+
+        With a `revision`, the snapshot has later writes than its manifest says.
+        """
+        revision = self._recorded_revision = revision or self.history.revision
         await save_backup(
             self.store,
             f"base-{self.timeline_id}-{revision}",
@@ -75,7 +78,6 @@ class Past:
             age=datetime.now(UTC) - from_milliseconds(arrival_ms(revision)),
             cluster_id=self.timeline_id,
             recipients=self.recipients,
-            **fields,
         )
 
     async def record(self, *, is_timed: bool = True) -> Path:

@@ -19,7 +19,7 @@ from kubectl_etcd.model.past.changes_view import describe_result, entry_document
 
 
 def show_activity(
-    kubectl: Kubectl, options: ReadOptions, selection: Selection, *, since: datetime, output: Output | None
+    kubectl: Kubectl, options: ReadOptions, selection: Selection, *, since: datetime | None, output: Output | None
 ) -> None:
     with closing(
         read_messages(kubectl, options, ReadTask(view="activity", selection=selection, since=since))
@@ -37,13 +37,13 @@ def show_changes(
     options: ReadOptions,
     selection: Selection,
     *,
-    since: datetime,
+    since: datetime | None,
     show_secrets: bool,
     show_all: bool,
     output: Output | None,
 ) -> None:
     """Print each change as soon as it is read. With `output`, each is a document, as from `kubectl get --watch`."""
-    tracker = ChangeTracker(since, show_secrets=show_secrets, show_all=show_all)
+    tracker = ChangeTracker(show_secrets=show_secrets, show_all=show_all)
     if options.file:
         source = _read_file(options.file, selection)
     else:

@@ -11,7 +11,7 @@ from rich.text import Text
 
 _UNIT_SECONDS = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60}
 #: kubectl reads these as booleans or numbers. PyYAML does not, and would leave some without quotes.
-_BOOLEAN_OR_NUMBER = re.compile(r"[yYnN]|[-+]?(0[bBoOxX][0-9a-fA-F_]+|[0-9_]*\.?[0-9_]+\.?([eE][-+]?[0-9_]+)?)")
+_BOOLEAN_OR_NUMBER = re.compile(r"[yYnN]|[-+]?(0[bBoOxX][0-9a-fA-F_]+|[0-9_.]++([eE][-+]?[0-9_]++)?)")
 _GOOD_PHASES = ("Ready", "Completed", "Active", "Bound", "ReadyForCutover")
 _BAD_PHASES = ("QuorumLost", "Unavailable", "Unknown", "Blocked", "Failed", "Invalid", "Canceled")
 

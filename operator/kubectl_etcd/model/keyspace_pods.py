@@ -68,6 +68,7 @@ class _KeyspacePod(StoreTask):
     identity: str | None
 
     def build_containers(self, access: StoreAccess, image: str) -> tuple[StoreAccess, list[Manifest]]:
+        # The agent explains a missing key at once. A pod would wait for the Secret for minutes.
         access = with_identity(access, self.identity, optional=True) if self.identity else access
         access, container = keyspace_container(access, image, self.arguments[0], _encode(self.task))
         if isinstance(self.task, ReadTask):

@@ -17,10 +17,10 @@ from kubectl_etcd import terminal
 from kubectl_etcd.app import app
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import to_yaml
-from kubectl_etcd.model.past.changes import Change, ChangeTracker
+from kubectl_etcd.model.past.changes import LAST_APPLIED, Change, ChangeTracker
 from kubectl_etcd.model.past.changes_view import entry_document, entry_view
 from kubectl_etcd.model.past.listing import check_matches, values_view
-from kubectl_etcd.model.past.values import LAST_APPLIED, Value
+from kubectl_etcd.model.past.values import Value
 from support.past import stored_object
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -34,7 +34,7 @@ def put(key: str, value: bytes) -> Write:
 
 
 def changes(key: str, *values: bytes, show_secrets: bool = False, show_all: bool = False) -> list[Change]:
-    tracker = ChangeTracker(NOW, show_secrets=show_secrets, show_all=show_all)
+    tracker = ChangeTracker(show_secrets=show_secrets, show_all=show_all)
     return [entry for value in values for entry in tracker.add(put(key, value)) if isinstance(entry, Change)]
 
 
@@ -47,13 +47,15 @@ def printed(entries: list[Change]) -> str:
 def secret(password: str) -> bytes:
     data = {"password": password, "user": "dXNlcg=="}
     copy = json.dumps({"data": data})
-    return stored_object("Secret", data=data, metadata={"annotations": {LAST_APPLIED: copy, "kapp": copy}})
+    return stored_object(
+        "Secret", data=data, metadata={"annotations": {LAST_APPLIED: copy, "encoded": f"H4s{password}"}}
+    )
 
 
 @pytest.mark.parametrize("show_all", [False, True])
 def test_history_of_a_secret_shows_which_value_changed_but_no_value(show_all: bool) -> None:
     entries = changes("/registry/secrets/shop/a", secret("b2xk"), secret("bmV3"), show_all=show_all)
-    assert [line for line in entries[1].diff if line[0] in "+-"] == [
+    assert [line for line in entries[1].diff if line[1:].startswith("  password")] == [
         "-  password: '*** (before)'",
         "+  password: '*** (after)'",
     ]
@@ -77,6 +79,17 @@ def test_update_of_only_the_status_is_hidden_unless_requested() -> None:
     values = [stored_object("Pod", status={"phase": phase}) for phase in ("Pending", "Running")]
     assert len(changes("/registry/pods/shop/a", *values)) == 1
     assert len(changes("/registry/pods/shop/a", *values, show_all=True)) == 2
+
+
+def test_change_from_zero_to_false_is_listed() -> None:
+    assert len(changes("/registry/pods/shop/a", stored_object("Pod", spec=0), stored_object("Pod", spec=False))) == 2
+
+
+@pytest.mark.parametrize("start", ["\tindented\n" * 500, "1" * 300_000], ids=["tabs", "one line of digits"])
+def test_change_at_the_end_of_a_long_text_is_visible(start: str) -> None:
+    values = (stored_object("ConfigMap", data={"file": start + end}) for end in ("old", "new"))
+    removed, added = (line for line in changes("/registry/configmaps/shop/a", *values)[1].diff if line[0] in "+-")
+    assert ("old" in removed, "new" in added) == (True, True)
 
 
 def test_field_manager_is_the_one_with_a_new_entry() -> None:
@@ -163,6 +176,7 @@ def test_selection_matches_only_its_keys(selection: Selection, expected: list[st
     [
         ("get deployment/web", "Specify the name of the EtcdCluster first"),
         ("get sample", "Name objects"),
+        ("get sample deployment web", "Write an object as deployment/web"),
         ("get sample /app/key", "a key in --prefix"),
         ("history sample --local --store s.yaml", "omit the name of the EtcdCluster (sample)"),
         ("history --local", "--local requires --store"),

@@ -45,6 +45,7 @@ from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 
 _BLOCK_BYTES: Final = 2**20
 _PROGRESS_INTERVAL_SECONDS: Final = 1.0
+_DEFAULT_PERIOD: Final = timedelta(hours=1)
 #: An object that is deleted during the period can have been marked for deletion this much earlier.
 _DELETION_LOOKBACK: Final = timedelta(minutes=10)
 
@@ -135,12 +136,14 @@ class _Reader:
         _send(self._position(point))
 
     async def _send_writes(self) -> None:
-        for part in await self._split_period():
+        since, parts = await self._split_period()
+        for part in parts:
             start = _start_of(part)
-            async with self._read_keys_at(start) as base_writes:
+            # The snapshot can have later writes, which the segments repeat.
+            async with self._read_keys_at(start, last_revision=part.base.revision) as base_writes:
                 for write in base_writes:
                     _send(replace(write, is_base_backup=True))
-            _send(replace(self._position(start), is_base_backup=True))
+            _send(replace(self._position(start), is_base_backup=True, period_start=since))
             async for writes in SegmentScan(part, self.keys, self.keys.may_occur_in).read(self.store, self.progress):
                 for write in writes:
                     if self.keys.selects(write.key):
@@ -151,13 +154,14 @@ class _Reader:
         if not self.task.query.part_of(self.catalog).recording.spans:
             message = "The store has no continuous backup. Name an object or a prefix to compare it between backups."
             raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message)
-        parts = await self._split_period()
+        since, parts = await self._split_period()
         first = _start_of(parts[0])
         async with self._read_keys_at(first):
             pass  # Only the keys of a backup show the prefixes of the API servers.
-        start = max(first.time, self.task.since or first.time)
+        start = max(first.time, since)
         counter = ActivityCounter(self.keys, start, max(start, parts[-1].time))
         for part in parts:
+            counter.forget_terminating()
             scan = SegmentScan(part, self.keys, lambda _: True, since=start - _DELETION_LOOKBACK)
             async for writes in scan.read(self.store, self.progress):
                 await asyncio.to_thread(counter.add_all, writes)
@@ -167,13 +171,14 @@ class _Reader:
         pairs = ((self._position(earlier), self._position(_start_of(later))) for earlier, later in pairwise(parts))
         return [Gap.between(earlier, later) for earlier, later in pairs if later.time > start]
 
-    async def _split_period(self) -> list[Point]:
-        query, since = self.task.query, self.task.since
-        end = find_last_point(self.catalog, query) or await self._find_point()
-        if since and end.time < since:
-            message = f"The data ends at {timestamp(end.time)}, before the period starts. Pass an earlier --since."
+    async def _split_period(self) -> tuple[datetime, list[Point]]:
+        """Return the start of the period, and its parts."""
+        end = find_last_point(self.catalog, self.task.query) or await self._find_point()
+        since = self.task.since or end.time - _DEFAULT_PERIOD
+        if end.time < since:
+            message = f"The period would end at {timestamp(end.time)}, before it starts. Pass an earlier --since."
             raise AgentError(ErrorCode.INVALID_ARGUMENT, message)
-        return split_period(self.catalog, query, since, end)
+        return since, split_period(self.catalog, self.task.query, since, end)
 
     async def _find_point(self) -> Point:
         return await find_point(self.task.query, self.store, self.catalog)
@@ -189,11 +194,11 @@ class _Reader:
         await fetch(self.store, point.base.name, self.path, self.progress, target)
 
     @asynccontextmanager
-    async def _read_keys_at(self, point: Point) -> AsyncIterator[Iterator[Write]]:
+    async def _read_keys_at(self, point: Point, last_revision: int = 0) -> AsyncIterator[Iterator[Write]]:
         await self._fetch(point)
         self.progress.begin("Indexing")
         with self.path.open("rb") as file:
-            yield await asyncio.to_thread(self.keys.read_keys, file, self.progress.update)
+            yield await asyncio.to_thread(self.keys.read_keys, file, self.progress.update, last_revision)
 
     def _position(self, point: Point) -> Position:
         catalog = self.task.query.part_of(self.catalog)

@@ -60,6 +60,10 @@ class ActivityCounter:
         #: The objects that have a `deletionTimestamp`. If one was restored with it, Kubernetes would delete it again.
         self._terminating: dict[bytes, _Start] = {}
 
+    def forget_terminating(self) -> None:
+        """Call this after a gap or a restore, in which a deletion can have ended or been undone."""
+        self._terminating.clear()
+
     def add_all(self, writes: Iterable[Write]) -> None:
         for write in writes:
             self._add(write)

@@ -63,13 +63,17 @@ class KeyFilter:
         namespace = name_of(key) if location.resource == NAMESPACES else location.namespace
         return namespace in selection.namespaces
 
-    def read_keys(self, snapshot: BinaryIO, on_progress: Callable[[int, int], None]) -> Iterator[Write]:
+    def read_keys(
+        self, snapshot: BinaryIO, on_progress: Callable[[int, int], None], last_revision: int = 0
+    ) -> Iterator[Write]:
         """Index an uncompressed snapshot, and return the last put of each selected key, in the order of the keys.
+
+        See `CurrentKeys` for the arguments.
 
         Raises:
             InvalidSnapshotError: Also during the iteration.
         """
-        current = CurrentKeys(snapshot, on_progress)
+        current = CurrentKeys(snapshot, on_progress, last_revision)
         for key in current:
             self.learn(key)
         return (self._write_of(current[key]) for key in sorted(filter(self.selects, current)))

@@ -25,7 +25,7 @@ def find_last_point(catalog: Catalog, query: Query) -> Point | None:
     return point_at(catalog, bases[-1], catalog.reach(bases[-1])) if bases else None
 
 
-def split_period(catalog: Catalog, query: Query, since: datetime | None, end: Point) -> list[Point]:
+def split_period(catalog: Catalog, query: Query, since: datetime, end: Point) -> list[Point]:
     """Return the parts of the period, oldest first. Each is a base backup, and the revision to read up to.
 
     A gap in the continuous backup separates two parts. So does a restore, because the period includes the cluster's
@@ -33,7 +33,7 @@ def split_period(catalog: Catalog, query: Query, since: datetime | None, end: Po
     """
     catalog = query.part_of(catalog)
     bases = _bases_until(catalog, Timelines.of(catalog, query.cluster), end)
-    preceding = [index for index, base in enumerate(bases) if since and Base.of(base).usable_from <= since]
+    preceding = [index for index, base in enumerate(bases) if Base.of(base).usable_from <= since]
     parts: list[Point] = []
     for base in bases[max(preceding, default=0) :]:
         if parts and _includes(parts[-1], base):

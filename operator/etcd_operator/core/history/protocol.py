@@ -28,7 +28,7 @@ class ReadTask:
                 sequence repeats after each gap in the continuous backup.
             activity: One `Activity`.
         query: The recovery point. For writes and activity, it is the end of the period.
-        since: The start of the period. Writes begin earlier, at a base backup.
+        since: The start of the period, or None for an hour before its end. Writes begin earlier, at a base backup.
         known_prefixes: Key prefixes that API servers are known to use, each with a final slash.
         shares_node_disk: The temporary files are on a node's disk, whose kubelet evicts pods if it fills up.
     """
@@ -94,6 +94,7 @@ class Position(_Message):
     Attributes:
         cluster: "NAMESPACE/NAME" of the timeline's EtcdCluster.
         is_base_backup: It is the position of a base backup, and recorded writes can follow.
+        period_start: With `is_base_backup`, the time before which writes only provide the earlier values.
         highest_revision: The highest revision of the cluster that the store knows of.
         note: See `Point.note`.
     """
@@ -103,6 +104,7 @@ class Position(_Message):
     revision: int
     time: datetime
     is_base_backup: bool = False
+    period_start: datetime | None = None
     highest_revision: int = 0
     note: str = ""
 

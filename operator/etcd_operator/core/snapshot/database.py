@@ -125,15 +125,19 @@ class CurrentKeys(Mapping[bytes, KeyValue]):
     """The keys that an etcd restored from the snapshot would have. The values stay in the file until they are read.
 
     The constructor and each lookup can raise `InvalidSnapshotError`. The constructor calls `on_progress` with the bytes
-    that it has read, and the size of the database.
+    that it has read, and the size of the database. It ignores the writes after `last_revision`, unless that is 0.
     """
 
-    def __init__(self, file: BinaryIO, on_progress: Callable[[int, int], None] = lambda done, total: None) -> None:
+    def __init__(
+        self, file: BinaryIO, on_progress: Callable[[int, int], None] = lambda done, total: None, last_revision: int = 0
+    ) -> None:
         self._file = file
         self._positions: dict[bytes, tuple[int, int]] = {}
         database = Database(file)
         for key, is_deletion, entry in read_writes(database):
             on_progress(database.visited_bytes, database.header.size_bytes)
+            if last_revision and main_revision(entry.key) > last_revision:
+                break
             if is_deletion:
                 self._positions.pop(key, None)
             else:

@@ -1,6 +1,8 @@
 """Turns the writes of some keys into the changes that `kubectl etcd history` lists."""
 
 import difflib
+import json
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -10,8 +12,9 @@ from typing import Final, Literal
 from etcd_operator.core.history.protocol import Gap, Message, Position, Write
 from etcd_operator.core.keyspace.layout import printable
 from kubectl_etcd.model.formats import to_yaml
-from kubectl_etcd.model.past.values import LAST_APPLIED, Value, hide_secret, mapping, without
+from kubectl_etcd.model.past.values import Value, hide_secret, mapping, without
 
+LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 #: The time that difflib needs can grow with the square of this number.
 MAX_DIFF_LINES: Final = 2000
 _MAX_LINE_CHARS: Final = 2000
@@ -49,8 +52,7 @@ class ChangeTracker:
         last_change: The last one that was listed.
     """
 
-    def __init__(self, since: datetime, *, show_secrets: bool, show_all: bool) -> None:
-        self.since = since
+    def __init__(self, *, show_secrets: bool, show_all: bool) -> None:
         self.start: Position | None = None
         self.end: Position | None = None
         self.has_seen_key = False
@@ -82,7 +84,7 @@ class ChangeTracker:
         if self.end is None:
             self._current = keys
             return
-        if base.time > self.since:
+        if self._is_in_period(base.time):
             yield Gap.between(self.end, base)
         for key, known in list(self._current.items()):
             if key not in keys:
@@ -97,10 +99,10 @@ class ChangeTracker:
         previous = self._current.pop(write.key, None)
         if write.value is not None:
             self._current[write.key] = write
-        before = Value.of(previous) if previous and (write.value is None or self._is_in_period(write)) else None
+        before = Value.of(previous) if previous and (write.value is None or self._is_in_period(write.time)) else None
         if write.value is None and before and before.is_object:
             self._deleted_uids[write.key] = before.metadata.get("uid")
-        if not self._is_in_period(write):
+        if not self._is_in_period(write.time):
             return
         change = self._describe_deletion(write, before) if write.value is None else self._describe_put(write, before)
         if change is None:
@@ -109,8 +111,9 @@ class ChangeTracker:
         self.last_change = change
         yield change
 
-    def _is_in_period(self, write: Write) -> bool:
-        return write.time is None or write.time >= self.since
+    def _is_in_period(self, time: datetime | None) -> bool:
+        since = self.start.period_start if self.start else None
+        return time is None or since is None or time >= since
 
     def _describe_deletion(self, write: Write, before: Value | None) -> Change:
         # A compaction can have removed the last put from a snapshot file.
@@ -153,7 +156,8 @@ def _without_bookkeeping(value: Value) -> Value:
 def _differ_only_in_status(old: Value, new: Value) -> bool:
     if old.content is None or new.content is None or old.problem or new.problem:
         return False
-    return without(old.content, "status") == without(new.content, "status")
+    # In Python, 0 equals False.
+    return len({json.dumps(without(content, "status"), sort_keys=True) for content in (old.content, new.content)}) == 1
 
 
 def _find_manager(before: Value | None, after: Value) -> str:
@@ -181,12 +185,16 @@ def _diff(old: Value | None, new: Value) -> tuple[str, ...]:
     if max(len(old_lines), len(new_lines)) > MAX_DIFF_LINES:
         return (f"More than {MAX_DIFF_LINES} lines would have to be compared. Use kubectl etcd get.",)
     lines = islice(difflib.unified_diff(old_lines, new_lines, n=_CONTEXT_LINES, lineterm=""), 3, None)
-    return tuple(
-        " ..." if line.startswith("@@") else printable(line.encode(errors="replace"), _MAX_LINE_CHARS) for line in lines
-    )
+    return tuple(" ..." if line.startswith("@@") else printable(line.encode(), limit=None) for line in lines)
 
 
 def _lines(value: Value) -> list[str]:
-    if value.content is not None:
-        return to_yaml(value.content, sort_keys=True).split("\n")
-    return (value.write.value or b"").decode(errors="backslashreplace").split("\n")
+    """Long lines are wrapped. If they were cut, a diff could show two equal lines."""
+    if value.content is None:
+        lines = (value.write.value or b"").decode(errors="backslashreplace").split("\n")
+    else:
+        # A text with tabs or other special characters has escaped line breaks.
+        lines = re.split(r"\n|(?<=\\n)", to_yaml(value.content, sort_keys=True))
+    return [
+        line[start : start + _MAX_LINE_CHARS] for line in lines for start in range(0, len(line) or 1, _MAX_LINE_CHARS)
+    ]

@@ -65,9 +65,9 @@ def entry_document(entry: Change | Gap) -> Manifest:
 def describe_result(tracker: ChangeTracker, now: datetime) -> str:
     """Say what was searched and what was hidden. Raises `CommandError` if no key matched."""
     if tracker.start and tracker.end:
-        start, end = max(tracker.start.time, tracker.since), tracker.end.time
+        start, end = max(tracker.start.time, tracker.start.period_start or tracker.start.time), tracker.end.time
         period = f"EtcdCluster {tracker.end.cluster} from {timestamp(start)} to {timestamp(end)} ({relative(end, now)})"
-        advice = "To look further back, pass --since." if start == tracker.since else ""
+        advice = "To look further back, pass --since." if start > tracker.start.time else ""
     else:
         period, advice = "the revisions that the file has not compacted", ""
     if not tracker.has_seen_key:

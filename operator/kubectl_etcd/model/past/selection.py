@@ -27,6 +27,8 @@ def parse_selection(
         return Selection()
     objects = [word for word in words if "/" in word]
     types = [word for word in words if "/" not in word]
+    if len(types) > 1:
+        raise ValueError(f"Write an object as {types[0]}/{types[1]}, and separate several types with commas.")
     fields = key_selection(objects, namespaces, [*resources, *types], prefix)
     return Selection(
         prefix=prefix or "",

@@ -11,8 +11,7 @@ from etcd_operator.core.keyspace.objects import ENCRYPTION_MAGIC, PROTOBUF_MAGIC
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import list_names
 
-LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
-SECRETS_NOTE: Final = "The values of Secrets are hidden. To see them, pass --show-secrets."
+SECRETS_NOTE: Final = "The values and annotations of Secrets are hidden. To see them, pass --show-secrets."
 #: As in `kubectl diff`. It is not Base64, so an API server rejects a Secret that has it.
 _MASK: Final = "***"
 #: The starts of protobuf and of encrypted values. They can be Secrets, even if their API server is unknown.
@@ -105,7 +104,7 @@ def without_managed_fields(value: Value) -> Value:
 
 
 def hide_secret(value: Value, other: Value | None = None, label: str = "") -> Value:
-    """Mask the data of a Secret. A mask gets the `label` if the data differs in the `other` revision."""
+    """Mask a Secret's data and annotations. A mask gets the `label` if the `other` revision has another value."""
     if not value.is_secret:
         return value
     assert value.content is not None
@@ -117,9 +116,9 @@ def hide_secret(value: Value, other: Value | None = None, label: str = "") -> Va
     for field in content.keys() & {"data", "stringData"}:
         data = mapping(content[field])
         content[field] = {name: mask(name, data, mapping(other_content.get(field))) for name in data}
-    # kubectl, kapp and other tools keep a copy of the applied manifest in an annotation, as JSON.
-    annotations = mapping(value.metadata.get("annotations"))
-    copies = [name for name, text in annotations.items() if name == LAST_APPLIED or str(text).startswith("{")]
-    if copies:
-        content["metadata"] = {**value.metadata, "annotations": annotations | dict.fromkeys(copies, _MASK)}
+    # kubectl, Rancher and other tools keep a copy of the manifest in an annotation, some of them compressed.
+    if annotations := mapping(value.metadata.get("annotations")):
+        other_annotations = mapping(other.metadata.get("annotations") if other else None)
+        masked = {name: mask(name, annotations, other_annotations) for name in annotations}
+        content["metadata"] = {**value.metadata, "annotations": masked}
     return replace(value, content=content)
