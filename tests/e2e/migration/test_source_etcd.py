@@ -154,7 +154,7 @@ def test_password_clients_change_only_their_address(
     assert target.as_user("root", ROOT_PASSWORD).json("get", "", "--prefix")["kvs"] == keys
     target.as_user("app", APP_PASSWORD).run("put", "app/moved", "x")
     target.as_user("added", etcd.secret("client-added")["password"].decode()).run("get", "config/changed")
-    assert "permission denied" in target.try_run("get", "app/moved").stderr
+    assert "user name is empty" in target.try_run("get", "app/moved").stderr
 
 
 def test_way_to_lift_the_fence_outlives_the_namespace(etcd: Etcd, local: LocalCluster) -> None:
