@@ -28,7 +28,7 @@ class ReadTask:
                 sequence repeats after each gap in the continuous backup.
             activity: One `Activity`.
         query: The recovery point. For writes and activity, it is the end of the period.
-        since: The start of the period. Writes begin earlier, at a base backup.
+        since: The start of the period, or None for an hour before its end. Writes begin earlier, at a base backup.
         known_prefixes: Key prefixes that API servers are known to use, each with a final slash.
         shares_node_disk: The temporary files are on a node's disk, whose kubelet evicts pods if it fills up.
     """
@@ -94,6 +94,7 @@ class Position(_Message):
     Attributes:
         cluster: "NAMESPACE/NAME" of the timeline's EtcdCluster.
         is_base_backup: It is the position of a base backup, and recorded writes can follow.
+        period_start: With `is_base_backup`, the time before which writes only provide the earlier values.
         highest_revision: The highest revision of the cluster that the store knows of.
         note: See `Point.note`.
     """
@@ -103,6 +104,7 @@ class Position(_Message):
     revision: int
     time: datetime
     is_base_backup: bool = False
+    period_start: datetime | None = None
     highest_revision: int = 0
     note: str = ""
 
@@ -122,16 +124,16 @@ class Counts(_Message):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Gap(_Message):
-    """A period whose writes were not recorded. `new_timeline_id` is set if another timeline follows, or else ""."""
+    """A period whose writes were not recorded. `new_timeline` is the ID of another timeline that follows, or ""."""
 
     start: datetime
     end: datetime
-    new_timeline_id: str = ""
+    new_timeline: str = ""
 
     @classmethod
     def between(cls, earlier: Position, later: Position) -> "Gap":
-        new_timeline_id = "" if later.timeline_id == earlier.timeline_id else later.timeline_id
-        return cls(start=earlier.time, end=later.time, new_timeline_id=new_timeline_id)
+        new_timeline = "" if later.timeline_id == earlier.timeline_id else later.timeline_id
+        return cls(start=earlier.time, end=later.time, new_timeline=new_timeline)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
