@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 from etcd_operator.agent.migration.assessment import Answers, describe_errors, reports_of
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
+from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import Member, MemberList, MemberReport, hex_id, version_key
-from etcd_operator.core.helper.monitor import EtcdFacts, MemberFacts, MonitorReport, UnmanagedReason
+from etcd_operator.core.helper.monitor import FENCE_ALARM, EtcdFacts, MemberFacts, MonitorReport, UnmanagedReason
 
 #: Before this version, a member list is not linearizable, and the snapshot format has no replay test.
 OLDEST_VERSION = (3, 5)
@@ -74,6 +75,7 @@ def describe_failed_request(error: EtcdError) -> MonitorReport:
 def collect_facts(answers: Answers, members: MemberList, *, revision: int, data_id: str) -> EtcdFacts:
     """At least one of the answers must be from the cluster of `members`."""
     reports = {url: report for url, report in reports_of(answers).items() if report.cluster_id == members.cluster_id}
+    alarms = (alarm for report in reports.values() for alarm in report.alarms)
     return EtcdFacts(
         cluster_id=hex_id(members.cluster_id),
         data_id=data_id,
@@ -82,7 +84,7 @@ def collect_facts(answers: Answers, members: MemberList, *, revision: int, data_
         members=tuple(_member_facts(member, reports) for member in members.members),
         size_bytes=max(report.db_size for report in reports.values()),
         quota_bytes=min(report.quota_bytes for report in reports.values()),
-        alarms=tuple(sorted({str(alarm.kind) for report in reports.values() for alarm in report.alarms})),
+        alarms=tuple(sorted({FENCE_ALARM if is_fence(alarm) else str(alarm.kind) for alarm in alarms})),
     )
 
 

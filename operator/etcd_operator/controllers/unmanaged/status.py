@@ -8,7 +8,7 @@ from etcd_operator.api.unmanaged import MAX_STATUS_ENTRIES, UnmanagedEtcdStatus,
 from etcd_operator.controllers.unmanaged.resources import monitor_name
 from etcd_operator.controllers.unmanaged.state import Observation, find_new_timeline
 from etcd_operator.core.backup.unmanaged import endpoints_of
-from etcd_operator.core.helper.monitor import EtcdFacts, MonitorReport, UnmanagedReason
+from etcd_operator.core.helper.monitor import FENCE_ALARM, EtcdFacts, MonitorReport, UnmanagedReason
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.settings import helper_problems, rejection_advice
 from etcd_operator.core.helper.status import describe_start_problem
@@ -135,6 +135,12 @@ def _describe_monitor(observed: Observation) -> str:
 
 def _find_degradation(observed: Observation, status: UnmanagedEtcdStatus) -> Problem | None:
     etcd, expiry = observed.etcd, status.certificate_expires_at
+    if FENCE_ALARM in status.alarms:  # This comes first, because `etcdctl alarm disarm` clears every alarm.
+        message = (
+            "An EtcdMigration blocks writes to this etcd. Do not disarm its alarm: the migration's target may have "
+            "newer data. If the migration has completed, suspend the backup schedules of this UnmanagedEtcd."
+        )
+        return Problem(reason=UnmanagedReason.FENCED, message=message)
     if status.alarms:
         message = f"etcd has the alarm {list_names(status.alarms)}. Remove its cause, and run etcdctl alarm disarm."
         return Problem(reason=UnmanagedReason.ALARM, message=message)

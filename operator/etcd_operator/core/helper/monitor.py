@@ -7,6 +7,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
+#: The name of a migration's fence among the alarms. See `core.etcd.fence`.
+FENCE_ALARM = "CORRUPT (fence)"
+
 
 class UnmanagedReason(StrEnum):
     """Condition reasons of an UnmanagedEtcd."""
@@ -24,6 +27,7 @@ class UnmanagedReason(StrEnum):
     UNSUPPORTED_SERVER = "UnsupportedServer"
     # Degraded is True.
     ALARM = "Alarm"
+    FENCED = "Fenced"
     MEMBER_UNREACHABLE = "MemberUnreachable"
     CERTIFICATE_EXPIRING = "CertificateExpiring"
     INVALID_SPEC = "InvalidSpec"
