@@ -216,7 +216,7 @@ def run_large(options: argparse.Namespace) -> None:
 def run_pitr(options: argparse.Namespace) -> None:
     """Benchmark continuous backup and point-in-time recovery."""
     with bench_namespace(open_cluster(options)) as cluster:
-        report = asdict(bench_pitr.measure(cluster, targets=options.targets))
+        report = asdict(bench_pitr.measure(cluster, targets=options.targets, is_unmanaged=options.unmanaged))
     print_report(report, options)
 
 
@@ -391,6 +391,7 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     large_parser.set_defaults(run=run_large)
     pitr_parser = commands.add_parser("pitr", parents=[common], help="measure continuous backup and its replay")
     pitr_parser.add_argument("--targets", type=at_least(1), default=20, help="revisions to compare (default: 20)")
+    pitr_parser.add_argument("--unmanaged", action="store_true", help="back up the cluster as an UnmanagedEtcd")
     pitr_parser.set_defaults(run=run_pitr)
     usage_parser = commands.add_parser("usage", parents=[common], help="measure kubectl etcd usage on a large database")
     usage_parser.add_argument("--mib", type=at_least(1), default=1024, help="data size in MiB (default: %(default)s)")

@@ -2,6 +2,9 @@
 
 The baseline for the put rate is the same cluster before its recorder starts. The disaster stops the store first, so
 that a pod cannot save anything while it is deleted. It happens just before the next segment is due.
+
+With --unmanaged, the backups name an UnmanagedEtcd that points at the members of the same kind of cluster. It is
+created after the baseline, so its monitor counts as a cost too.
 """
 
 import asyncio
@@ -47,13 +50,15 @@ from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.helper.status import helper_status
-from etcd_operator.core.kube.names import PURPOSE_LABEL
+from etcd_operator.core.kube.names import PURPOSE_LABEL, Names
 from etcd_operator.core.kube.views import Pod
 from localcluster import versions
 from localcluster.build.artifacts import ensure_etcd_programs
 from localcluster.progress import Progress
 
 NAME = "recorded"
+#: The EtcdCluster behind the UnmanagedEtcd `NAME`. The two must not share a name.
+EXTERNAL_NAME = "external"
 VALUE_BYTES, KEYS, CLIENTS = 1024, 2000, 8
 LOAD_SECONDS = 20.0
 #: The revisions of deletions, transactions and leases, among which the targets for `mismatches` are chosen.
@@ -97,18 +102,20 @@ class Report:
     backup_max_put_ms: int
 
 
-def measure(cluster: kube.Cluster, *, targets: int) -> Report:
+def measure(cluster: kube.Cluster, *, targets: int, is_unmanaged: bool = False) -> Report:
     """Run all measurements on one cluster, and compare `targets` random revisions."""
-    cluster.apply(etcd_cluster(NAME), namespace=NAMESPACE)
+    cluster_name = EXTERNAL_NAME if is_unmanaged else NAME
+    cluster.apply(etcd_cluster(cluster_name), namespace=NAMESPACE)
     source = cluster.wait_for_one(
-        environment.is_available, "etcdclusters", NAMESPACE, NAME, timeout=BENCH_TIMEOUT_SECONDS
+        environment.is_available, "etcdclusters", NAMESPACE, cluster_name, timeout=BENCH_TIMEOUT_SECONDS
     )
-    endpoint = next(iter(Endpoints(cluster=cluster, namespace=NAMESPACE, name=NAME).read().values()))
+    endpoint = next(iter(Endpoints(cluster=cluster, namespace=NAMESPACE, name=cluster_name).read().values()))
     sequential_rate = len(asyncio.run(_put_for(endpoint, LOAD_SECONDS / 2, clients=1))) / (LOAD_SECONDS / 2)
     unrecorded, baseline_entries = asyncio.run(_put_and_count_other_entries(endpoint))
     rate = len(unrecorded) / LOAD_SECONDS
     with tempfile.TemporaryDirectory() as folder, s3_store(cluster, Path(folder) / "s3") as (server, store):
-        base = _start_recording(cluster, store)
+        reference = _create_unmanaged_etcd(cluster) if is_unmanaged else {"kind": "EtcdCluster", "name": NAME}
+        base = _start_recording(cluster, reference, store)
         mixed = asyncio.run(_write_mixed(endpoint))
         acknowledged, other_entries = asyncio.run(_put_and_count_other_entries(endpoint))
         _wait_for_segment(server, max(acknowledged))
@@ -124,7 +131,7 @@ def measure(cluster: kube.Cluster, *, targets: int) -> Report:
         catch_up_ms = _measure_resumption(cluster, endpoint, CAUGHT_UP_REVISIONS)
         assert not _has_gap(server), "the recorder has not caught up"
         skip_ms = _measure_resumption(cluster, endpoint, SKIPPED_REVISIONS)
-        backup_ms = _longest_put_during(endpoint, lambda: _back_up(cluster, store))
+        backup_ms = _longest_put_during(endpoint, lambda: _back_up(cluster, reference, store))
         rpo_seconds = _measure_disaster(cluster, endpoint, server, store)
     return Report(
         put_rate=round(rate),
@@ -226,9 +233,9 @@ def _wait_for_no_recorder(cluster: kube.Cluster) -> None:
     )
 
 
-def _back_up(cluster: kube.Cluster, store: kube.Manifest) -> None:
+def _back_up(cluster: kube.Cluster, reference: kube.Manifest, store: kube.Manifest) -> None:
     head = {"apiVersion": API_VERSION, "kind": "EtcdBackup", "metadata": {"name": NAME}}
-    cluster.apply({**head, "spec": {"clusterRef": {"name": NAME}, "store": store}}, namespace=NAMESPACE)
+    cluster.apply({**head, "spec": {"clusterRef": reference, "store": store}}, namespace=NAMESPACE)
     cluster.kubectl("wait", "-n", NAMESPACE, f"etcdbackup/{NAME}", "--for=condition=Ready", "--timeout=5m")
 
 
@@ -255,9 +262,20 @@ async def _write_mixed(endpoint: Endpoint) -> range:
     return range(revisions[0], revisions[-1] + 1)
 
 
-def _start_recording(cluster: kube.Cluster, store: kube.Manifest) -> str:
+def _create_unmanaged_etcd(cluster: kube.Cluster) -> kube.Manifest:
+    """Describe the members of the EtcdCluster in an UnmanagedEtcd, and return the reference to it."""
+    (source,) = cluster.list("etcdclusters", NAMESPACE)
+    secret = Names(name=EXTERNAL_NAME, namespace=NAMESPACE, domain="").client_access
+    spec = {"endpoints": source["status"]["endpoints"]["members"], "tlsRef": {"name": secret}}
+    head = {"apiVersion": API_VERSION, "kind": "UnmanagedEtcd", "metadata": {"name": NAME}}
+    cluster.apply({**head, "spec": spec}, namespace=NAMESPACE)
+    cluster.kubectl("wait", "-n", NAMESPACE, f"unmanagedetcd/{NAME}", "--for=condition=Ready", "--timeout=2m")
+    return {"kind": "UnmanagedEtcd", "name": NAME}
+
+
+def _start_recording(cluster: kube.Cluster, reference: kube.Manifest, store: kube.Manifest) -> str:
     """Return the name of the first base."""
-    spec = {"clusterRef": {"name": NAME}, "schedule": "@yearly", "store": store, "continuous": {"enabled": True}}
+    spec = {"clusterRef": reference, "schedule": "@yearly", "store": store, "continuous": {"enabled": True}}
     head = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule"}
     cluster.apply({**head, "metadata": {"name": NAME}, "spec": spec}, namespace=NAMESPACE)
     cluster.kubectl("wait", "-n", NAMESPACE, f"etcdbackupschedule/{NAME}", "--for=condition=Ready", "--timeout=2m")
@@ -393,8 +411,9 @@ def _measure_disaster(cluster: kube.Cluster, endpoint: Endpoint, server: S3Serve
         server.stop()
         destroyed_at = time.monotonic()
         acknowledged = load.result()
-    for plural, name in (("etcdbackupschedules", NAME), ("etcdclusters", NAME)):
-        cluster.delete(plural, NAMESPACE, name)
+    for plural in ("etcdbackupschedules", "unmanagedetcds", "etcdclusters"):
+        for raw in cluster.list(plural, NAMESPACE):
+            cluster.delete(plural, NAMESPACE, raw["metadata"]["name"])
     _wait_for_no_recorder(cluster)
     server.start()
     target = {"apiVersion": API_VERSION, "kind": "EtcdCluster", "metadata": {"name": "recovered"}}
