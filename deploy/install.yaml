@@ -8803,8 +8803,8 @@ spec:
                     description: 'Client URLs of the members, such as https://192.0.2.1:2379.
 
 
-                      Address the members directly. A Service or a load balancer stops routing to members that have
-                      an alarm, as during the cutover of a migration.'
+                      Address the members directly. A Service or a load balancer stops routing to members during
+                      the cutover.'
                     items:
                       maxLength: 300
                       type: string
@@ -8838,17 +8838,33 @@ spec:
                     required:
                     - name
                     type: object
-                required:
-                - endpoints
+                  unmanagedEtcdRef:
+                    description: An UnmanagedEtcd in this namespace whose endpoints, tlsRef and passwordRef to use.
+                      Editing or deleting it does not affect a cutover that has started.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
                 type: object
                 x-kubernetes-validations:
+                - message: must specify exactly one of endpoints or unmanagedEtcdRef
+                  rule: '[has(self.endpoints), has(self.unmanagedEtcdRef)].exists_one(isSet, isSet)'
+                - fieldPath: .unmanagedEtcdRef
+                  message: cannot be combined with tlsRef or passwordRef. The UnmanagedEtcd names the credentials
+                  rule: '!has(self.unmanagedEtcdRef) || !has(self.tlsRef) && !has(self.passwordRef)'
                 - fieldPath: .endpoints
                   message: must all have the same scheme
-                  rule: self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))
+                  rule: '!has(self.endpoints) || self.endpoints.all(url, url.startsWith(''https:'')) || self.endpoints.all(url,
+                    url.startsWith(''http:''))'
                 - fieldPath: .tlsRef
                   message: has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints,
                     or omit tlsRef
-                  rule: '!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
+                  rule: '!has(self.endpoints) || !has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
             required:
             - source
             - clusterRef
@@ -8992,8 +9008,63 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              connection:
+                description: Copy of the endpoints and Secret names of the UnmanagedEtcd in spec.source. It is fixed
+                  during a cutover.
+                properties:
+                  endpoints:
+                    description: 'Client URLs of the members, such as https://192.0.2.1:2379.
+
+
+                      Address the members directly. A Service or a load balancer stops routing to members that have
+                      an alarm, as during the cutover of a migration.'
+                    items:
+                      maxLength: 300
+                      type: string
+                      x-kubernetes-validations:
+                      - message: must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379
+                        rule: self.matches(r'^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}/?$')
+                    maxItems: 9
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  passwordRef:
+                    description: Secret with the keys username and password. The user needs the root role.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  tlsRef:
+                    description: Secret with etcd's CA in ca.crt and, optionally, a client certificate in tls.crt
+                      and tls.key.
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - endpoints
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .endpoints
+                  message: must all have the same scheme
+                  rule: self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))
+                - fieldPath: .tlsRef
+                  message: has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints,
+                    or omit tlsRef
+                  rule: '!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
               cutoverID:
-                description: Value for spec.confirm. It is new after each canceled cutover.
+                description: Value for spec.confirm. It is new after each canceled cutover, and after a change of
+                  status.connection.
                 maxLength: 512
                 type: string
               estimatedDowntime:
@@ -9181,6 +9252,10 @@ spec:
           message: is immutable during and after a cutover. To cancel a cutover, remove spec.confirm
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
             ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'']) || self.spec.source == oldSelf.spec.source'
+        - fieldPath: .spec.source.unmanagedEtcdRef
+          message: cannot be set while a cutover is being canceled. To correct the source, set spec.source.endpoints
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Canceling''])
+            || !has(self.spec.source.unmanagedEtcdRef) || self.spec.source == oldSelf.spec.source'
         - fieldPath: .spec.kubeadm
           message: is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',

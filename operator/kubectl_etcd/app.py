@@ -941,9 +941,13 @@ def migrate_start(
     ctx: Context,
     migration: Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration to create.")],
     target: Annotated[str, Option(metavar="CLUSTER", help="The empty EtcdCluster that receives the data.")],
+    unmanaged_etcd: Annotated[
+        str | None, Option("--source", metavar="NAME", help="The UnmanagedEtcd to migrate, instead of --endpoints.")
+    ] = None,
     endpoints: Annotated[
-        list[str], Option(metavar="URLS", help="Comma-separated client URLs of the source's members. Can be repeated.")
-    ],
+        list[str] | None,
+        Option(metavar="URLS", help="Comma-separated client URLs of the source's members. Can be repeated."),
+    ] = None,
     cacert: Annotated[Path | None, Option(metavar="FILE", help="CA certificate of the source.")] = None,
     cert: Annotated[Path | None, Option(metavar="FILE", help="Client certificate for the source.")] = None,
     key: Annotated[Path | None, Option(metavar="FILE", help="Private key of the client certificate.")] = None,
@@ -978,7 +982,8 @@ def migrate_start(
 
     with _usage_errors():
         source = SourceOptions(
-            endpoints=_split_urls(endpoints),
+            endpoints=_split_urls(endpoints or []),
+            unmanaged_etcd=unmanaged_etcd,
             cacert=cacert,
             cert=cert,
             key=key,

@@ -1,5 +1,6 @@
 """The EtcdMigration resource, from which `crds/etcdmigrations.yaml` is generated."""
 
+from dataclasses import replace
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
@@ -17,12 +18,12 @@ from etcd_operator.api.base import (
     Time,
 )
 from etcd_operator.api.binding import KeyPrefix, KubeadmTarget
-from etcd_operator.api.cel import duration_between, immutable
+from etcd_operator.api.cel import duration_between, exactly_one_of, immutable
 from etcd_operator.api.limits import LongText, ShortText, Truncated
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.resource import Conditions, CustomResource, ResourceStatus
 from etcd_operator.api.units import Duration, Quantity
-from etcd_operator.api.unmanaged import EtcdConnection
+from etcd_operator.api.unmanaged import ClientUrls, EtcdConnection
 
 #: The names of the EtcdRestore, the claim and the helper pods are derived from the name of the EtcdMigration.
 MAX_MIGRATION_NAME_LENGTH = 32
@@ -54,6 +55,30 @@ def _is_not_in(*phases: str) -> str:
     return f"!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in {list(phases)})"
 
 
+class MigrationSource(EtcdConnection):
+    """Either the name of an UnmanagedEtcd, or the addresses and credentials of an etcd cluster."""
+
+    rules: ClassVar[tuple[Rule, ...]] = (
+        exactly_one_of("endpoints", "unmanagedEtcdRef"),
+        Rule(
+            "!has(self.unmanagedEtcdRef) || !has(self.tlsRef) && !has(self.passwordRef)",
+            "cannot be combined with tlsRef or passwordRef. The UnmanagedEtcd names the credentials",
+            field_path=".unmanagedEtcdRef",
+        ),
+        *(replace(rule, cel=f"!has(self.endpoints) || {rule.cel}") for rule in EtcdConnection.rules),
+    )
+
+    endpoints: ClientUrls = ()
+    """Client URLs of the members, such as https://192.0.2.1:2379.
+
+    Address the members directly. A Service or a load balancer stops routing to members during the cutover.
+    """
+    unmanaged_etcd_ref: LocalObjectReference | None = None
+    """An UnmanagedEtcd in this namespace whose endpoints, tlsRef and passwordRef to use. Editing or deleting it does
+    not affect a cutover that has started.
+    """
+
+
 class KubeadmMigration(KubeadmTarget):
     """A kubeadm control plane that uses the source. The operator copies these fields to an ApiServerBinding."""
 
@@ -70,7 +95,7 @@ class KubeadmMigration(KubeadmTarget):
 class EtcdMigrationSpec(ApiModel):
     """Desired state of the migration."""
 
-    source: EtcdConnection
+    source: MigrationSource
     """The etcd cluster to copy. Its data is never changed or deleted. Immutable during and after a cutover."""
     cluster_ref: Annotated[LocalObjectReference, immutable("delete this EtcdMigration and create another")]
     """The target: an empty EtcdCluster in the same namespace. Helper pods use its spec.helpers. Immutable."""
@@ -189,6 +214,8 @@ class EtcdMigrationStatus(ResourceStatus):
     """Human-readable details of the phase, including any action to take."""
     source: SourceStatus | None = None
     """The source at the time of the last check. Omitted if that check could not read it."""
+    connection: EtcdConnection | None = None
+    """Copy of the endpoints and Secret names of the UnmanagedEtcd in spec.source. It is fixed during a cutover."""
     estimated_downtime: Duration | None = None
     """Rough estimate of the time during which neither the source nor the target accepts writes."""
     blockers: _Findings = ()
@@ -196,7 +223,7 @@ class EtcdMigrationStatus(ResourceStatus):
     warnings: _Findings = ()
     """Risks to review before a cutover. They do not prevent it."""
     cutover_id: Annotated[ShortText | None, Field(alias="cutoverID")] = None
-    """Value for spec.confirm. It is new after each canceled cutover."""
+    """Value for spec.confirm. It is new after each canceled cutover, and after a change of status.connection."""
     attempt: Attempt | None = None
     """The record of the current or most recent cutover."""
     fenced_at: Time | None = None
@@ -262,6 +289,12 @@ class EtcdMigration(CustomResource):
             field_path=".spec.source",
         ),
         Rule(
+            f"{_is_not_in('Canceling')} || !has(self.spec.source.unmanagedEtcdRef)"
+            " || self.spec.source == oldSelf.spec.source",
+            "cannot be set while a cutover is being canceled. To correct the source, set spec.source.endpoints",
+            field_path=".spec.source.unmanagedEtcdRef",
+        ),
+        Rule(
             f"{_is_not_in(*CANCELABLE_PHASES, *COMMITTED_PHASES, 'Canceling')}"
             " || has(self.spec.kubeadm) == has(oldSelf.spec.kubeadm)"
             " && (!has(self.spec.kubeadm) || self.spec.kubeadm == oldSelf.spec.kubeadm)",
@@ -281,3 +314,9 @@ class EtcdMigration(CustomResource):
     """Desired state of the migration."""
     status: EtcdMigrationStatus = Field(default_factory=EtcdMigrationStatus)
     """Observed state of the migration."""
+
+    @property
+    def connection(self) -> EtcdConnection:
+        """How to reach the source. It has no endpoints until the status has those of an UnmanagedEtcd."""
+        recorded = self.status.connection if self.spec.source.unmanaged_etcd_ref else None
+        return recorded or self.spec.source

@@ -38,6 +38,7 @@ _Endpoint = Annotated[
         "must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379",
     ),
 ]
+ClientUrls = Annotated[tuple[_Endpoint, ...], Field(min_length=1, max_length=MAX_ENDPOINTS, json_schema_extra=ATOMIC)]
 _Texts = Annotated[tuple[ShortText, ...], Truncated(MAX_STATUS_ENTRIES), Field(json_schema_extra=ATOMIC)]
 
 
@@ -57,7 +58,7 @@ class EtcdConnection(ApiModel):
         ),
     )
 
-    endpoints: Annotated[tuple[_Endpoint, ...], Field(min_length=1, max_length=MAX_ENDPOINTS, json_schema_extra=ATOMIC)]
+    endpoints: ClientUrls
     """Client URLs of the members, such as https://192.0.2.1:2379.
 
     Address the members directly. A Service or a load balancer stops routing to members that have an alarm, as during

@@ -172,7 +172,10 @@ def _prepare_cutover(kubectl: Kubectl, manifest: Manifest, options: ChangeOption
     if (latest.metadata.uid, latest.spec) != (migration.metadata.uid, migration.spec):
         raise CommandError(f"Nothing was changed, because EtcdMigration {name} was edited. Run the command again.")
     if latest.status.cutover_id != migration.status.cutover_id:
-        raise CommandError(f"Nothing was changed, because EtcdMigration {name} had another cutover. Check its status.")
+        raise CommandError(
+            f"Nothing was changed, because EtcdMigration {name} had another cutover, or its source has changed. "
+            "Check its status."
+        )
     return latest
 
 

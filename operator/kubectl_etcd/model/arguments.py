@@ -74,7 +74,8 @@ class ReadOptions:
 class SourceOptions:
     """The flags that describe the source of a migration. Raises ValueError if they contradict each other."""
 
-    endpoints: Sequence[str]
+    endpoints: Sequence[str] = ()
+    unmanaged_etcd: str | None = None
     cacert: Path | None = None
     cert: Path | None = None
     key: Path | None = None
@@ -85,7 +86,12 @@ class SourceOptions:
 
     def __post_init__(self) -> None:
         # The error messages do not repeat the values, because a value may contain a password.
-        if not self.endpoints or not all(re.match("https?://[^@]+$", url) for url in self.endpoints):
+        if bool(self.endpoints) == bool(self.unmanaged_etcd):
+            raise ValueError("Specify either --source or --endpoints.")
+        credentials = (self.cacert, self.cert, self.key, self.tls_secret, self.user, self.password_secret)
+        if self.unmanaged_etcd and any(credentials):
+            raise ValueError("--source uses the credentials of the UnmanagedEtcd. Omit the flags for credentials.")
+        if not all(re.match("https?://[^@]+$", url) for url in self.endpoints):
             raise ValueError("--endpoints must list URLs without credentials, such as https://10.0.0.1:2379.")
         if self.user and ":" in self.user:
             raise ValueError("--user takes only the name. Enter the password at the prompt, or pipe it to the command.")

@@ -148,8 +148,8 @@ def of_cutover(migration: EtcdMigration) -> list[str]:
     else:
         clients = "You must then move all clients to this cluster. The source will still serve outdated reads."
     return [
-        f"The etcd at {', '.join(spec.source.endpoints)} will reject writes and fail its health checks while its data "
-        f"is copied. The estimated downtime is {downtime}.",
+        f"The etcd at {', '.join(migration.connection.endpoints)} will reject writes and fail its health checks while "
+        f"its data is copied. The estimated downtime is {downtime}.",
         f"If the cutover fails or exceeds {spec.fence_timeout}, the source will accept writes again without loss. "
         "Once this cluster accepts writes, the cutover cannot be undone.",
         clients,

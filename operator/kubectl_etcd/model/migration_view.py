@@ -43,7 +43,9 @@ def migration_view(migration: EtcdMigration, now: datetime, scope: str) -> Group
 def _facts(migration: EtcdMigration, now: datetime) -> Iterator[tuple[str, Text | str]]:
     status = migration.status
     source = status.source
-    yield "Source", "\n".join((source and source.endpoints) or migration.spec.source.endpoints)
+    reference = migration.spec.source.unmanaged_etcd_ref
+    names = [f"UnmanagedEtcd {reference.name}"] if reference else []
+    yield "Source", "\n".join((*names, *((source and source.endpoints) or migration.connection.endpoints)))
     if source:
         yield "Version", f"etcd {source.version}, cluster ID {source.cluster_id}, members: {source.members}"
         yield "Data", f"{source.size}, keys: {source.keys}, leases: {source.leases}, revision: {source.revision}"
@@ -94,16 +96,20 @@ def _kubectl_steps(migration: EtcdMigration) -> Iterator[tuple[str, str]]:
             yield "Cancel the cutover", f"etcd migrate cancel {name}"
     elif phase == "Blocked":
         yield "After you have fixed the blockers, see the result of the next check", f"etcd migrate status {name}"
-        yield (
-            "To use other addresses or credentials, delete the migration and start again",
-            f"delete etcdmigration {name}",
-        )
+        yield _step_to_correct_source(migration)
     elif phase == "ReadyForCutover":
         yield "Start the cutover when your clients can tolerate a pause in writes", f"etcd migrate cutover {name}"
     elif phase == "Canceled":
         yield "After you have fixed the cause, try again", f"etcd migrate cutover {name}"
     else:
         yield "Follow the progress", f"get etcdmigration {name} --watch"
+
+
+def _step_to_correct_source(migration: EtcdMigration) -> tuple[str, str]:
+    reference, name = migration.spec.source.unmanaged_etcd_ref, migration.metadata.name
+    if reference and migration.status.connection:
+        return "To use other addresses or credentials, edit the source", f"edit unmanagedetcd {reference.name}"
+    return "To use other addresses or credentials, delete the migration and start again", f"delete etcdmigration {name}"
 
 
 def _steps_after_completion(migration: EtcdMigration) -> Iterator[tuple[str, str]]:

@@ -41,6 +41,8 @@ def secret_manifest(migration: str, role: SecretRole, data: Mapping[str, bytes])
 
 def migration_manifest(name: str, target: str, source: SourceOptions, fence_timeout: str | None) -> Manifest:
     spec: Manifest = {"source": {"endpoints": list(source.endpoints)}, "clusterRef": {"name": target}}
+    if source.unmanaged_etcd:
+        spec["source"] = {"unmanagedEtcdRef": {"name": source.unmanaged_etcd}}
     if source.tls_secret or source.cacert:
         spec["source"]["tlsRef"] = {"name": source.tls_secret or secret_name(name, "source-tls")}
     if source.password_secret or source.user:

@@ -10,8 +10,10 @@ from integration.kubectl import Kubectl, KubectlResult, assert_rejected
 
 Manifest = dict[str, Any]
 SOURCE = {"endpoints": ["https://192.0.2.1:2379"], "tlsRef": {"name": "old"}}
+REFERENCE = {"unmanagedEtcdRef": {"name": "old"}}
 KUBEADM = {"kubeconfigRef": {"name": "guest"}}
 OTHER_SOURCE = {"source": {"endpoints": ["https://192.0.2.2:2379"]}}
+TO_REFERENCE = {"source": {**REFERENCE, "endpoints": None, "tlsRef": None}}
 
 
 def migration(name: str = "a", /, **spec: Any) -> Manifest:
@@ -23,9 +25,9 @@ def dry_run(kubectl: Kubectl, manifest: Manifest) -> KubectlResult:
     return kubectl("create", "--dry-run=server", "-o", "json", "-f", "-", stdin=manifest)
 
 
-def change_in_phase(kubectl: Kubectl, phase: str, spec: Manifest) -> KubectlResult:
+def change_in_phase(kubectl: Kubectl, phase: str, spec: Manifest, source: Manifest = SOURCE) -> KubectlResult:
     name = f"m-{uuid4().hex[:8]}"
-    kubectl.ok("create", "-f", "-", stdin=migration(name, confirm="id", kubeadm=KUBEADM))
+    kubectl.ok("create", "-f", "-", stdin=migration(name, source=source, confirm="id", kubeadm=KUBEADM))
     patch = ("patch", "etcdmigration", name, "--type=merge", "-p")
     kubectl.ok(*patch, json.dumps({"status": {"phase": phase}}), "--subresource=status")
     result = kubectl(*patch, json.dumps({"spec": spec}))
@@ -51,6 +53,10 @@ def test_defaults_start_no_cutover(kubectl: Kubectl) -> None:
         (migration(source={"endpoints": ["https://root:secret@a:1"]}), "endpoints[0]", "one member"),
         (migration(source={"endpoints": ["https://a:1", "http://b:1"]}), "endpoints", "same scheme"),
         (migration(source={**SOURCE, "endpoints": ["http://a:1"]}), "tlsRef", "has no effect"),
+        (migration(source={}), "source", "exactly one of endpoints or unmanagedEtcdRef"),
+        (migration(source={**REFERENCE, "endpoints": ["http://a:1"]}), "source", "exactly one of"),
+        (migration(source={**REFERENCE, "tlsRef": {"name": "old"}}), "unmanagedEtcdRef", "cannot be combined"),
+        (migration(source={**REFERENCE, "passwordRef": {"name": "old"}}), "unmanagedEtcdRef", "cannot be combined"),
         (migration(fenceTimeout="5s"), "fenceTimeout", "between 30s and 24h"),
         (migration(fenceTimeout="ten"), "fenceTimeout", "between 30s and 24h"),
     ],
@@ -69,6 +75,8 @@ def test_name_must_fit_the_names_of_other_objects(kubectl: Kubectl, name: str) -
     [
         ("Blocked", {"clusterRef": {"name": "b"}}, "spec.clusterRef", "is immutable"),
         ("Copying", OTHER_SOURCE, "spec.source", "is immutable during and after a cutover"),
+        ("Copying", TO_REFERENCE, "spec.source", "is immutable during and after a cutover"),
+        ("Canceling", TO_REFERENCE, "spec.source.unmanagedEtcdRef", "cannot be set while a cutover is being canceled"),
         ("Canceling", {"kubeadm": None}, "spec.kubeadm", "is immutable during and after a cutover"),
         ("Switching", {"confirm": None}, "spec.confirm", "cannot be withdrawn"),
         ("Completed", {"confirm": "other"}, "spec.confirm", "cannot be withdrawn"),
@@ -84,9 +92,16 @@ def test_unsafe_change_is_rejected(kubectl: Kubectl, phase: str, spec: Manifest,
         ("Blocked", {**OTHER_SOURCE, "kubeadm": None}),
         ("Verifying", {"confirm": None, "fenceTimeout": "1h"}),
         ("Canceling", OTHER_SOURCE),
+        ("Canceled", TO_REFERENCE),
         ("Completed", {"fenceTimeout": "1h"}),
     ],
 )
 def test_safe_change_is_accepted(kubectl: Kubectl, phase: str, spec: Manifest) -> None:
     result = change_in_phase(kubectl, phase, spec)
+    assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("spec", [{"confirm": None}, {"source": {**SOURCE, "unmanagedEtcdRef": None}}])
+def test_cancellation_of_an_unmanaged_source_can_be_corrected(kubectl: Kubectl, spec: Manifest) -> None:
+    result = change_in_phase(kubectl, "Canceling", spec, REFERENCE)
     assert result.returncode == 0, result.stderr

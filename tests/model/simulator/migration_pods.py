@@ -23,7 +23,7 @@ from model.simulator.etcd_client import FaultInjector, ModelClient
 from model.simulator.kubernetes import Controllers
 from model.simulator.restores import Backup
 from support.helpers import agent_error, agent_result
-from support.manifests import is_terminating
+from support.manifests import is_terminating, secret_data
 
 SOURCE_URL = "https://192.0.2.1:2379"
 Report = dict[str, Any]
@@ -45,6 +45,8 @@ class Source:
     is_reachable: bool = True
     #: Whether the network also lets the operator's own pod connect.
     admits_operator: bool = True
+    #: The value of tls.key with which a pod can connect.
+    client_key: bytes = b"a"
     values: list[str] = field(default_factory=list)
     fences: set[int] = field(default_factory=set)
 
@@ -110,7 +112,8 @@ class MigrationPods:
         if is_terminating(pod):
             self._store.remove(pod)
         elif uid not in self._programs and self._can_mount(pod):
-            self._programs[uid] = self._start(container)
+            is_accepted = self._has_valid_key(pod)
+            self._programs[uid] = self._start(container) if is_accepted else iter([_permanent(ErrorCode.ETCD_ERROR)])
             pod["spec"] = {**pod["spec"], "nodeName": "n7"}
             self._set_state(pod, "Running", {"running": {}})
         elif pod["status"]["phase"] == "Running" and (report := self.run_step(uid)):
@@ -128,6 +131,11 @@ class MigrationPods:
     def _can_mount(self, pod: Manifest) -> bool:
         secrets = [volume["secret"]["secretName"] for volume in pod["spec"]["volumes"] if "secret" in volume]
         return all(self._store.get("Secret", name) for name in secrets)
+
+    def _has_valid_key(self, pod: Manifest) -> bool:
+        names = (volume["secret"]["secretName"] for volume in pod["spec"]["volumes"] if volume["name"] == "source-tls")
+        secrets = filter(None, (self._store.get("Secret", name) for name in names))
+        return all(secret_data(secret).get("tls.key") == self._source.client_key for secret in secrets)
 
     def _set_state(self, pod: Manifest, phase: str, state: Manifest) -> None:
         status = {"name": pod["spec"]["containers"][0]["name"], "state": state}

@@ -21,6 +21,8 @@ from support.plugin import NOW, attempt, cluster, condition, migration
 
 REQUESTED = {"confirm": "first"}
 KUBEADM = {"kubeadm": {"kubeconfigRef": {"name": "m-kubeconfig"}}}
+UNMANAGED = {"source": {"unmanagedEtcdRef": {"name": "host"}}}
+CONNECTION = {"endpoints": ["https://192.0.2.7:2379"], "tlsRef": {"name": "m-source-tls"}}
 FILE = Path("file")
 
 
@@ -39,7 +41,10 @@ def commands(subject: EtcdMigration) -> list[str]:
 @pytest.mark.parametrize(
     ("flags", "text"),
     [
-        ({"endpoints": []}, "must list URLs"),
+        ({"endpoints": []}, "either --source or --endpoints"),
+        ({"unmanaged_etcd": "host"}, "either --source or --endpoints"),
+        ({"endpoints": [], "unmanaged_etcd": "host", "user": "root:hunter2"}, "credentials of the UnmanagedEtcd"),
+        ({"endpoints": [], "unmanaged_etcd": "host", "tls_secret": "s"}, "credentials of the UnmanagedEtcd"),
         ({"endpoints": ["192.0.2.1:2379"]}, "such as https://"),
         ({"endpoints": ["https://root:hunter2@192.0.2.1:2379"]}, "without credentials"),
         ({"user": "root:hunter2"}, "only the name"),
@@ -165,3 +170,28 @@ def test_cluster_status_shows_a_fence_and_its_migration() -> None:
     assert as_document(overview)["migrations"][0]["status"]["phase"] == "Copying"
     assert next_steps(overview)[0].command == "kubectl etcd migrate status m -n team"
     assert "get etcdmigrations -A" in next_steps(replace(overview, migrations=[]))[0].command
+
+
+def test_source_flag_refers_to_the_unmanaged_etcd() -> None:
+    manifest = migrations.migration_manifest("m", "a", SourceOptions(unmanaged_etcd="host"), None)
+    assert manifest["spec"]["source"] == UNMANAGED["source"]
+
+
+def test_status_and_consequences_show_the_addresses_of_an_unmanaged_source() -> None:
+    subject = migration(UNMANAGED, connection=CONNECTION, source=None)
+    text = terminal.render(migration_view(subject, NOW, "-n team"))
+    assert "UnmanagedEtcd host" in text
+    assert "https://192.0.2.7:2379" in text
+    assert "The etcd at https://192.0.2.7:2379 will reject writes" in consequences.of_cutover(subject)[0]
+
+
+@pytest.mark.parametrize(
+    ("status", "last_command"),
+    [
+        ({"phase": "Blocked", "connection": CONNECTION}, "edit unmanagedetcd host"),
+        ({"phase": "Blocked"}, "delete etcdmigration m"),
+        ({"phase": "Completed", "connection": CONNECTION}, "delete etcdmigration m"),
+    ],
+)
+def test_next_steps_for_an_unmanaged_source(status: Manifest, last_command: str) -> None:
+    assert commands(migration(UNMANAGED, **status))[-1] == last_command

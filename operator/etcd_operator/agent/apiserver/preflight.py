@@ -162,8 +162,7 @@ def check_standby(
         raise RefusedError(
             Reason.CLUSTER_ID_MISMATCH,
             f"The migration copies etcd cluster {cutover.source_cluster_id}, but the API server uses"
-            f" {describe_endpoints(source_probe.target_ids) or 'no etcd'}. Correct spec.source.endpoints of the"
-            " EtcdMigration.",
+            f" {describe_endpoints(source_probe.target_ids) or 'no etcd'}. Correct the source of the EtcdMigration.",
         )
 
 

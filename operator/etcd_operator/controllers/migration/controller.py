@@ -146,6 +146,8 @@ def _dependency_keys(migration: EtcdMigration) -> list[Key]:
     """
     metadata, attempt = migration.metadata, migration.status.attempt
     names = {"EtcdCluster": migration.spec.cluster_ref.name, "ApiServerBinding": metadata.name}
+    if reference := migration.spec.source.unmanaged_etcd_ref:
+        names["UnmanagedEtcd"] = reference.name
     if attempt:
         names["EtcdRestore"] = attempt_name(migration, attempt)
     return [Key(kind, metadata.namespace, name) for kind, name in names.items()]

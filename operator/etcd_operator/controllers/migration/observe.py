@@ -15,10 +15,12 @@ from urllib.parse import urlsplit
 import structlog
 from pydantic import ValidationError
 
+from etcd_operator.api.base import EtcdReference
 from etcd_operator.api.binding import ApiServerBinding, has_migration
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import CANCELABLE_PHASES, COMMITTED_PHASES, MIGRATION_LABEL, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.unmanaged import EtcdConnection
 from etcd_operator.clients.dns import look_up_addresses
 from etcd_operator.clients.etcd.keyspace import parse_endpoint
 from etcd_operator.clients.kube.bindings import find_bindings
@@ -34,6 +36,7 @@ from etcd_operator.clients.kube.resources import (
     PODS,
     PVCS,
     SECRETS,
+    UNMANAGEDETCDS,
     Resource,
 )
 from etcd_operator.clients.kube.warning_events import list_warnings
@@ -117,6 +120,7 @@ class Observer:
             image=await self._context.agent_image.name(),
             fresh_id=self._context.new_id(),
             operator_namespace=self._context.settings.lease_namespace,
+            referenced_connection=await self._read_unmanaged_etcd(migration),
         )
         errors = _ReadErrors(migration.status.phase)
         observed, secrets = await asyncio.gather(
@@ -130,6 +134,13 @@ class Observer:
         with errors.collect(ETCDCLUSTERS.kind, observed.cluster_name):
             observed = await self._with_cluster(observed)
         return replace(observed, unreadable=errors.by_object)
+
+    async def _read_unmanaged_etcd(self, migration: EtcdMigration) -> EtcdConnection | None:
+        reference = migration.spec.source.unmanaged_etcd_ref
+        if reference is None or migration.status.phase in (*ACTIVE_PHASES, "Completed"):
+            return None
+        raw = await self._kube.get(UNMANAGEDETCDS, migration.metadata.namespace, reference.name)
+        return EtcdConnection.model_validate(raw["spec"]) if raw else None
 
     async def _read_progress(self, observed: Observation) -> TaskProgress | None:
         if observed.status.phase not in POD_STAGES or observed.status.attempt is None:
@@ -216,7 +227,7 @@ class Observer:
         return tuple(sorted(pods, key=lambda pod: (pod.created_at, pod.name)))
 
     async def _read_secrets(self, migration: EtcdMigration, errors: _ReadErrors) -> dict[str, Secret]:
-        source, secrets = migration.spec.source, {}
+        source, secrets = migration.connection, {}
         for reference in filter(None, (source.tls_ref, source.password_ref)):
             raw = None
             with errors.collect(SECRETS.kind, reference.name):
@@ -244,10 +255,12 @@ class Observer:
         return tuple(sorted(users))
 
     async def _has_working_schedule(self, migration: EtcdMigration) -> bool:
+        target = EtcdReference(name=migration.spec.cluster_ref.name)
+
         def name_if_working(raw: Manifest) -> str | None:
             schedule = KubeObject(raw)
             is_working = schedule.phase == "Active" and schedule.is_ready
-            is_of_target = schedule.spec["clusterRef"]["name"] == migration.spec.cluster_ref.name
+            is_of_target = EtcdReference.model_validate(schedule.spec["clusterRef"]) == target
             return schedule.name if is_of_target and is_working and not schedule.is_terminating else None
 
         return bool(await self._kube.scan(ETCDBACKUPSCHEDULES, migration.metadata.namespace, name_if_working))

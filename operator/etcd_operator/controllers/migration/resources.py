@@ -90,7 +90,7 @@ def client_secret_name(migration: EtcdMigration) -> str:
 
 
 def source_connection(migration: EtcdMigration, endpoints: tuple[str, ...]) -> Connection:
-    source = migration.spec.source
+    source = migration.connection
     return Connection(
         endpoints=tuple(dict.fromkeys(url.removesuffix("/") for url in endpoints)),
         tls_folder=SOURCE_TLS_PATH if source.tls_ref else "",
@@ -100,7 +100,7 @@ def source_connection(migration: EtcdMigration, endpoints: tuple[str, ...]) -> C
 
 def lift_connection(migration: EtcdMigration, source: SourceStatus) -> Connection:
     """Return the connection for lifting the fence. The user may have corrected the endpoints in the phase Canceling."""
-    return source_connection(migration, (*source.endpoints, *migration.spec.source.endpoints))
+    return source_connection(migration, (*source.endpoints, *migration.connection.endpoints))
 
 
 def target_connection(member_urls: tuple[str, ...]) -> Connection:
@@ -129,7 +129,7 @@ class Builder:
     migration: EtcdMigration
     cluster: EtcdCluster | None
     image: str
-    #: A Secret to mount instead of those in `spec.source`, or "".
+    #: A Secret to mount instead of those of the source, or "".
     credentials_secret: str = ""
 
     @property
@@ -176,7 +176,7 @@ class Builder:
         return pod
 
     def _secret_volumes(self, task: MigrationTask) -> tuple[list[Manifest], list[Manifest]]:
-        source = self.migration.spec.source
+        source = self.migration.connection
         files = []
         if source.tls_ref:
             files.append(secret_files("source-tls", SOURCE_TLS_PATH, self.credentials_secret or source.tls_ref.name))
@@ -188,7 +188,7 @@ class Builder:
         return [mount for (mount,), _ in files], [volume for _, (volume,) in files]
 
     def secret(self, attempt: Attempt, credentials: Mapping[str, bytes]) -> Manifest:
-        """Build the Secret that replaces a deleted Secret of `spec.source` during a cancellation."""
+        """Build the Secret that replaces a deleted or edited Secret of the source during a cancellation."""
         metadata = self._metadata(attempt_name(self.migration, attempt), "Secret")
         return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encode_secret_data(credentials)}
 

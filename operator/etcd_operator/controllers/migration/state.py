@@ -10,6 +10,7 @@ from etcd_operator.api.cluster.restore import RestoreProgress
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import Attempt, EtcdMigration, EtcdMigrationStatus, SourceStatus
 from etcd_operator.api.restore import EtcdRestore
+from etcd_operator.api.unmanaged import EtcdConnection
 from etcd_operator.controllers.migration.resources import Builder, attempt_name, restore_spec
 from etcd_operator.core.confirmation import Unconfirmed, is_issued_for, new_confirmation_id
 from etcd_operator.core.etcd.fence import fence_alarm, fence_id
@@ -62,14 +63,16 @@ class Observation:
     #: None if no member answered. `target_error` then gives the cause.
     target: TargetReport | None = None
     target_error: str = ""
-    #: The Secrets in `spec.source` that exist, by name.
+    #: From the UnmanagedEtcd in `spec.source`, if it exists. Not read during a cutover, which uses the status's copy.
+    referenced_connection: EtcdConnection | None = None
+    #: The source's Secrets that exist, by name.
     secrets: Mapping[str, Secret] = field(default_factory=dict)
     #: The fence record (see `plan.record`), which is in `operator_namespace`. Read only during a cutover.
     record: Secret | None = field(default=None, repr=False)
     operator_namespace: str = ""
     #: The progress of the pod for which the current phase waits, if any.
     pod_progress: TaskProgress | None = None
-    #: The Secret that replaces a deleted Secret of `spec.source`. Read only during a cancellation.
+    #: The Secret that replaces a deleted or edited Secret of the source. Read only during a cancellation.
     replacement_secret: KubeObject | None = field(default=None, repr=False)
     #: Read only during a cancellation. No pod can start in a namespace that is being deleted.
     is_namespace_terminating: bool = False
@@ -143,18 +146,24 @@ class Observation:
 
     @property
     def has_source_secrets(self) -> bool:
-        source = self.migration.spec.source
+        source = self.migration.connection
         return all(reference.name in self.secrets for reference in (source.tls_ref, source.password_ref) if reference)
 
     @property
     def credentials(self) -> dict[str, bytes]:
         """The source's credentials, by key. The fence record replaces a Secret that is missing."""
-        source = self.migration.spec.source
+        source = self.migration.connection
         credentials: dict[str, bytes] = {}
         for reference, keys in ((source.tls_ref, TLS_KEYS), (source.password_ref, PASSWORD_KEYS)):
             if reference and (secret := self.secrets.get(reference.name) or self.record):
                 credentials |= {key: secret.data[key] for key in keys if secret.data.get(key)}
         return credentials
+
+    @property
+    def checked_credentials(self) -> dict[str, bytes]:
+        """The credentials that passed the check before the source was fenced, even if a Secret was edited since."""
+        recorded = self.record.data if self.record and may_be_fenced(self.status) else {}
+        return self.credentials | {key: recorded[key] for key in (*TLS_KEYS, *PASSWORD_KEYS) if key in recorded}
 
     def pods_for(self, purpose: Purpose, task_id: str) -> list[Pod]:
         """Return the pods of one task, including terminating ones, from the oldest to the newest."""

@@ -91,6 +91,8 @@ def _describe_phase(observed: Observation, status: EtcdMigrationStatus, plan: Pl
             yield f"{target} has the data and accepts writes."
             yield "The source rejects writes, but still serves stale reads."
             yield _describe_next_action(observed)
+            if reference := observed.migration.spec.source.unmanaged_etcd_ref:
+                yield f"Suspend the backup schedules of UnmanagedEtcd {reference.name}."
         case "Canceling" | "Canceled":
             yield from _describe_cancellation(observed, status)
 

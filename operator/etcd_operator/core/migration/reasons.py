@@ -14,6 +14,7 @@ class MigrationReason(StrEnum):
 
     # Blockers
     CUTOVER_NOT_REQUESTED = "CutoverNotRequested"
+    SOURCE_NOT_FOUND = "SourceNotFound"
     TARGET_NOT_FOUND = "TargetNotFound"
     TARGET_NOT_READY = "TargetNotReady"
     TARGET_UNSUITABLE = "TargetUnsuitable"

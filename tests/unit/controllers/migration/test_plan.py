@@ -17,6 +17,7 @@ from etcd_operator.api.migration import CANCELABLE_PHASES, EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.controllers.migration.plan.cancel import NAMESPACE_DELETION_TIMEOUT, leaves_fence_to_user
 from etcd_operator.controllers.migration.plan.helpers import delete_binding, standby_instructions
+from etcd_operator.controllers.migration.plan.preflight import run_checks
 from etcd_operator.controllers.migration.plan.record import (
     MAX_CREDENTIALS_BYTES,
     record_lift_command,
@@ -773,3 +774,29 @@ def test_deadline_does_not_hide_that_the_source_has_another_alarm() -> None:
     failed = pods(Purpose.MIGRATION_COPY, agent_error("", code="SourceAlarm"))
     assert outcome(observe("Copying", attempt=late)) == cancels("DeadlineExceeded")
     assert outcome(observe("Copying", attempt=late, pods=failed)) == cancels("SourceAlarm")
+
+
+UNMANAGED = {"source": {"unmanagedEtcdRef": {"name": "host"}, "endpoints": None, "tlsRef": None}}
+RECORDED = {"connection": MIGRATION["spec"]["source"]}
+
+
+def test_missing_secret_of_an_unmanaged_source_names_its_field() -> None:
+    (blocker,) = run_checks(observe("Preparing", spec=UNMANAGED, status=RECORDED, secrets={})).blockers
+    assert blocker.message.startswith("Secret tls in spec.tlsRef of UnmanagedEtcd host does not exist.")
+
+
+@pytest.mark.parametrize(
+    ("spec", "field"), [({}, "spec.source.endpoints"), (UNMANAGED, "spec.endpoints of UnmanagedEtcd host")]
+)
+def test_findings_of_the_check_name_the_field_to_edit(spec: Manifest, field: str) -> None:
+    finding = {"reason": "WrongEndpoints", "message": "Correct spec.source.endpoints."}
+    observed = observe("Preparing", spec=spec, status=RECORDED)
+    report = agent_result({"facts": None, "blockers": [finding], "warnings": [finding]})
+    preflight = run_checks(replace(observed, pods=planned_pods(observed, report)))
+    assert [item.message for item in (*preflight.blockers, *preflight.warnings)] == [f"Correct {field}."] * 2
+
+
+@pytest.mark.parametrize(("phase", "expected"), [("Preparing", b"edited"), ("Canceling", b"pem")])
+def test_record_follows_an_edited_secret_only_until_the_source_is_fenced(phase: str, expected: bytes) -> None:
+    observed = observe(phase, secrets=secrets(value=b"edited"))
+    assert written_record(withdraw_lift_command(observed)).data["ca.crt"] == expected

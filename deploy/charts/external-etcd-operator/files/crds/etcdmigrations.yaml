@@ -78,22 +78,26 @@ spec:
                   description: The etcd cluster to copy. Its data is never changed or deleted. Immutable during
                     and after a cutover.
                   type: object
-                  required:
-                    - endpoints
                   x-kubernetes-validations:
+                    - message: must specify exactly one of endpoints or unmanagedEtcdRef
+                      rule: '[has(self.endpoints), has(self.unmanagedEtcdRef)].exists_one(isSet, isSet)'
+                    - fieldPath: .unmanagedEtcdRef
+                      message: cannot be combined with tlsRef or passwordRef. The UnmanagedEtcd names the credentials
+                      rule: '!has(self.unmanagedEtcdRef) || !has(self.tlsRef) && !has(self.passwordRef)'
                     - fieldPath: .endpoints
                       message: must all have the same scheme
-                      rule: self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))
+                      rule: '!has(self.endpoints) || self.endpoints.all(url, url.startsWith(''https:'')) || self.endpoints.all(url,
+                        url.startsWith(''http:''))'
                     - fieldPath: .tlsRef
                       message: has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints,
                         or omit tlsRef
-                      rule: '!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
+                      rule: '!has(self.endpoints) || !has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
                   properties:
                     endpoints:
                       description: |-
                         Client URLs of the members, such as https://192.0.2.1:2379.
 
-                        Address the members directly. A Service or a load balancer stops routing to members that have an alarm, as during the cutover of a migration.
+                        Address the members directly. A Service or a load balancer stops routing to members during the cutover.
                       type: array
                       minItems: 1
                       maxItems: 9
@@ -118,6 +122,18 @@ spec:
                           maxLength: 253
                     passwordRef:
                       description: Secret with the keys username and password. The user needs the root role.
+                      type: object
+                      required:
+                        - name
+                      properties:
+                        name:
+                          description: Name of the object.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                    unmanagedEtcdRef:
+                      description: An UnmanagedEtcd in this namespace whose endpoints, tlsRef and passwordRef to
+                        use. Editing or deleting it does not affect a cutover that has started.
                       type: object
                       required:
                         - name
@@ -401,6 +417,59 @@ spec:
                       type: string
                       format: date-time
                       maxLength: 64
+                connection:
+                  description: Copy of the endpoints and Secret names of the UnmanagedEtcd in spec.source. It is
+                    fixed during a cutover.
+                  type: object
+                  required:
+                    - endpoints
+                  x-kubernetes-validations:
+                    - fieldPath: .endpoints
+                      message: must all have the same scheme
+                      rule: self.endpoints.all(url, url.startsWith('https:')) || self.endpoints.all(url, url.startsWith('http:'))
+                    - fieldPath: .tlsRef
+                      message: has no effect on http:// endpoints, which are not encrypted. Use https:// endpoints,
+                        or omit tlsRef
+                      rule: '!has(self.tlsRef) || !self.endpoints.exists(url, url.startsWith(''http:''))'
+                  properties:
+                    endpoints:
+                      description: |-
+                        Client URLs of the members, such as https://192.0.2.1:2379.
+
+                        Address the members directly. A Service or a load balancer stops routing to members that have an alarm, as during the cutover of a migration.
+                      type: array
+                      minItems: 1
+                      maxItems: 9
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 300
+                        x-kubernetes-validations:
+                          - message: must be the client URL of one member, with scheme and port, such as https://192.0.2.1:2379
+                            rule: self.matches(r'^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}/?$')
+                    tlsRef:
+                      description: Secret with etcd's CA in ca.crt and, optionally, a client certificate in tls.crt
+                        and tls.key.
+                      type: object
+                      required:
+                        - name
+                      properties:
+                        name:
+                          description: Name of the object.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                    passwordRef:
+                      description: Secret with the keys username and password. The user needs the root role.
+                      type: object
+                      required:
+                        - name
+                      properties:
+                        name:
+                          description: Name of the object.
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                 estimatedDowntime:
                   description: Rough estimate of the time during which neither the source nor the target accepts
                     writes.
@@ -447,7 +516,8 @@ spec:
                         type: string
                         maxLength: 4096
                 cutoverID:
-                  description: Value for spec.confirm. It is new after each canceled cutover.
+                  description: Value for spec.confirm. It is new after each canceled cutover, and after a change
+                    of status.connection.
                   type: string
                   maxLength: 512
                 attempt:
@@ -637,6 +707,10 @@ spec:
               rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',
                 ''Copying'', ''Restoring'', ''Verifying'', ''Switching'', ''Completed'']) || self.spec.source ==
                 oldSelf.spec.source'
+            - fieldPath: .spec.source.unmanagedEtcdRef
+              message: cannot be set while a cutover is being canceled. To correct the source, set spec.source.endpoints
+              rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Canceling''])
+                || !has(self.spec.source.unmanagedEtcdRef) || self.spec.source == oldSelf.spec.source'
             - fieldPath: .spec.kubeadm
               message: is immutable during and after a cutover. After a completed migration, edit the ApiServerBinding
               rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Preparing'',

@@ -32,7 +32,7 @@ from etcd_operator.controllers.migration.plan.steps import (
     delete_resource,
     enter,
 )
-from etcd_operator.controllers.migration.resources import lift_connection, record_name
+from etcd_operator.controllers.migration.resources import attempt_name, lift_connection, record_name
 from etcd_operator.controllers.migration.state import Observation, has_other_alarm, may_be_fenced
 from etcd_operator.core.backoff import Backoff
 from etcd_operator.core.helper.pod import Purpose
@@ -141,7 +141,7 @@ def _lift_source(observed: Observation) -> Plan | None:
     inputs = {
         "attempt": attempt.id,
         "is_final": copy_pod is None,
-        "source": as_json(observed.migration.spec.source),
+        "source": as_json(observed.migration.connection),
         "secrets": {name: secret.metadata["resourceVersion"] for name, secret in observed.secrets.items()},
         "settings": settings_digest(observed.builder.settings),
     }
@@ -155,7 +155,7 @@ def _lift_source(observed: Observation) -> Plan | None:
         return _lift_without_pod(observed)
     steps = delete_pods(observed, keep=(*pods[:1], *pods[-2:]))
     if not pods or pods[-1].age(observed.at) >= _lift_interval(pods):
-        steps = (*_start_lift(observed, task_id), *steps)
+        steps = (*_start_lift(observed, task_id, pods), *steps)
     problem = _find_lift_problem(observed, pods) or _find_stuck_copy_pod(observed, copy_pod)
     return Plan(steps=steps, waiting="Lifting the source's fence.", problem=problem)
 
@@ -200,16 +200,24 @@ def _uses_recorded_credentials(observed: Observation) -> bool:
     return not observed.has_source_secrets and observed.record is not None and bool(observed.credentials)
 
 
-def _start_lift(observed: Observation, task_id: str) -> tuple[Step, ...]:
+def _retries_with_recorded_credentials(observed: Observation, pods: list[Pod]) -> bool:
+    """An edit of a Secret can be a correction or a mistake, so the pods alternate between both versions."""
+    if not pods or observed.credentials == observed.checked_credentials:
+        return False
+    mounted = (volume.get("secret", {}).get("secretName") for volume in pods[-1].spec["volumes"])
+    return attempt_name(observed.migration, observed.attempt) not in mounted
+
+
+def _start_lift(observed: Observation, task_id: str, pods: list[Pod]) -> tuple[Step, ...]:
     # The cluster ID keeps the pod from changing another etcd.
     task = LiftTask(
         source=lift_connection(observed.migration, observed.source),
         source_cluster_id=observed.source.cluster_id,
         fence_id=observed.fence.member_id,
     )
-    if not _uses_recorded_credentials(observed):
+    if not _uses_recorded_credentials(observed) and not _retries_with_recorded_credentials(observed, pods):
         return start_pod(observed, task, task_id)
-    secret = observed.builder.secret(observed.attempt, observed.credentials)
+    secret = observed.builder.secret(observed.attempt, observed.checked_credentials)
     steps = start_pod(observed, task, task_id, credentials_secret=secret["metadata"]["name"])
     return steps if observed.replacement_secret else (Create(manifest=secret), *steps)
 
@@ -230,6 +238,8 @@ def _find_lift_problem(observed: Observation, pods: list[Pod]) -> Problem | None
         return None
     message = sentences("The source may still reject writes, because its fence cannot be lifted", causes[0])
     message = sentences(message, _OTHER_ALARM_HINT if has_other_alarm(observed.attempt) else _MANUAL_LIFT_HINT)
+    if observed.migration.spec.source.unmanaged_etcd_ref:
+        message += " To use other addresses, set them in spec.source. An edit of the UnmanagedEtcd has no effect now."
     if observed.is_terminating:
         message += " After that, you can remove the finalizer of this EtcdMigration."
     return Problem(reason=MigrationReason.LIFT_FAILED, message=message)

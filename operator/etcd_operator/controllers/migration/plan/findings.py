@@ -5,6 +5,7 @@ the cutover. A warning does not prevent it.
 """
 
 import math
+import re
 from collections.abc import Iterator
 
 from etcd_operator.api.cluster.restore import RestoreRequest
@@ -36,6 +37,14 @@ def _problem(reason: str, *messages: str | None, transient: bool = False) -> Pro
     return Problem(reason=reason, message=sentences(*messages), transient=transient)
 
 
+def locate_source_fields(observed: Observation, message: str) -> str:
+    """Replace the names of the fields of `spec.source` if the source's settings are in an UnmanagedEtcd."""
+    reference = observed.migration.spec.source.unmanaged_etcd_ref
+    if reference is None:
+        return message
+    return re.sub(r"spec\.source\.(\w+)", lambda match: f"spec.{match[1]} of UnmanagedEtcd {reference.name}", message)
+
+
 def find_unreadable_object(observed: Observation) -> Problem | None:
     """Return the problem of the first object that could not be read."""
     if not observed.unreadable:
@@ -54,11 +63,14 @@ def find_image_blockers(observed: Observation) -> Iterator[Problem]:
 def find_pod_blockers(observed: Observation) -> Iterator[Problem]:
     """Yield the problems that keep a helper pod from reaching the source."""
     yield from find_image_blockers(observed)
-    source = observed.migration.spec.source
+    source, unmanaged = observed.migration.connection, observed.migration.spec.source.unmanaged_etcd_ref
+    if unmanaged and observed.status.connection is None:
+        message = f"UnmanagedEtcd {unmanaged.name} does not exist in this namespace. Create it, or correct spec.source."
+        yield _problem(MigrationReason.SOURCE_NOT_FOUND, message)
     for field, reference in (("tlsRef", source.tls_ref), ("passwordRef", source.password_ref)):
         if reference is None or f"Secret {reference.name}" in observed.unreadable:
             continue
-        subject = f"Secret {reference.name} in spec.source.{field}"
+        subject = locate_source_fields(observed, f"Secret {reference.name} in spec.source.{field}")
         secret = observed.secrets.get(reference.name)
         if secret is None:
             yield _problem(CheckReason.INVALID_CREDENTIALS, f"{subject} does not exist. Create it in this namespace.")

@@ -173,7 +173,7 @@ def run_checks(observed: Observation) -> Preflight:
     pods = active_pods(observed, Purpose.MIGRATION_CHECK, task_id)
     finished = [pod for pod in pods if has_finished(pod)][-1:]
     running = [pod for pod in pods if not has_finished(pod) and pod.age(observed.at) < CHECK_BACKOFF.maximum][-1:]
-    preflight = _evaluate_check(observed, finished[0]) if finished else Preflight()
+    preflight = _locate_fields(observed, _evaluate_check(observed, finished[0])) if finished else Preflight()
     steps = delete_pods(observed, keep=(*finished, *running))
     if running and (problem := find_start_problem(observed, running[0]) or _find_slow_check(observed, running[0])):
         blockers.append(replace(problem, transient=True))
@@ -183,6 +183,13 @@ def run_checks(observed: Observation) -> Preflight:
         own_pod = f"{observed.migration.metadata.namespace}/{pod_name(observed, Purpose.MIGRATION_CHECK)}"
         steps += start_pod(observed, replace(task, own_pod=own_pod), task_id)
     return replace(preflight, steps=steps, blockers=(*blockers, *preflight.blockers))
+
+
+def _locate_fields(observed: Observation, preflight: Preflight) -> Preflight:
+    def locate(problems: tuple[Problem, ...]) -> tuple[Problem, ...]:
+        return tuple(replace(item, message=findings.locate_source_fields(observed, item.message)) for item in problems)
+
+    return replace(preflight, blockers=locate(preflight.blockers), warnings=locate(preflight.warnings))
 
 
 def _find_slow_check(observed: Observation, pod: Pod) -> Problem | None:
@@ -201,7 +208,7 @@ def _check_task(observed: Observation) -> CheckTask | None:
     if cluster is None or cluster.status.cluster_id is None or not observed.member_urls:
         return None
     task = CheckTask(
-        source=source_connection(migration, migration.spec.source.endpoints),
+        source=source_connection(migration, migration.connection.endpoints),
         target=target_connection(observed.member_urls),
         target_cluster_id=cluster.status.cluster_id,
     )

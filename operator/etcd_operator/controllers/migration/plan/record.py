@@ -21,9 +21,9 @@ MAX_CREDENTIALS_BYTES = 64 * KIB
 def lift_command(observed: Observation, source: SourceStatus) -> str:
     """Return the etcdctl command that disarms the source's fence.
 
-    The user must run it in a directory that has one file for each key of the Secrets in `spec.source`.
+    The user must run it in a directory that has one file for each key of the source's Secrets.
     """
-    spec, credentials = observed.migration.spec.source, observed.credentials
+    spec, credentials = observed.migration.connection, observed.credentials
     endpoints = lift_connection(observed.migration, source).endpoints
     # The URLs are quoted, because they include untrusted ones that the source's members advertise.
     words = ["etcdctl", shlex.quote(f"--endpoints={','.join(endpoints)}")]
@@ -63,8 +63,8 @@ def _apply(observed: Observation, advice: str, command: Mapping[str, bytes]) -> 
         f"exists, follow its status instead. {advice} Delete this Secret when you no longer need it.\n"
     )
     data = {"instructions": instructions.encode(), **command}
-    if sum(map(len, observed.credentials.values())) <= MAX_CREDENTIALS_BYTES:
-        data |= observed.credentials
+    if sum(map(len, observed.checked_credentials.values())) <= MAX_CREDENTIALS_BYTES:
+        data |= observed.checked_credentials
     if observed.record and observed.record.data == data:
         return ()
     manifest = {

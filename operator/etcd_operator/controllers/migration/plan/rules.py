@@ -80,6 +80,8 @@ def _plan_phase(observed: Observation) -> Plan:
             return enter("Canceling", attempt=observed.attempt.model_copy(update={"lifted_at": None}), cutover_id=None)
         case "Canceling":
             return plan_canceling(observed)
+        case _ if observed.referenced_connection != observed.status.connection:
+            return _adopt_connection(observed)
         case "Canceled":
             return _plan_canceled(observed)
         case _:
@@ -95,6 +97,15 @@ def _stop_cutover(observed: Observation) -> Plan | None:
     if not observed.is_confirmed:
         return cancel(observed, MigrationReason.CANCELED, "The confirmation in spec.confirm was withdrawn.")
     return None
+
+
+def _adopt_connection(observed: Observation) -> Plan:
+    """Copy the UnmanagedEtcd's connection to the status, and discard the check and the ID of the previous one."""
+    # An object without an ID gets none here, because `plan_preflight` may have to refuse its `spec.confirm`.
+    cutover_id = observed.new_cutover_id if observed.cutover_id else None
+    cleared = dict.fromkeys(("source", "estimated_downtime", "fenced_at", "verification"))
+    connection = observed.referenced_connection
+    return enter("Checking", connection=connection, cutover_id=cutover_id, blockers=(), warnings=(), **cleared)
 
 
 def _plan_canceled(observed: Observation) -> Plan:
