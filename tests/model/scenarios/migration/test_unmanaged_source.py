@@ -189,3 +189,16 @@ def test_operator_lifts_the_fence_when_the_namespace_is_deleted() -> None:
     world.delete("EtcdMigration", "m")
     world.run_until(lambda: not world.source.fences, steps=15)
     assert "disarm source" in world.migration_writes
+
+
+@pytest.mark.parametrize(("kind", "is_warned"), [("EtcdCluster", False), ("UnmanagedEtcd", True)])
+def test_schedule_of_a_namesake_does_not_back_up_the_target(kind: str, is_warned: bool) -> None:
+    world = _checked_migration()
+    head = {"apiVersion": API_VERSION, "kind": "EtcdBackupSchedule", "metadata": {"name": "s", "namespace": "ns"}}
+    fields = {"clusterRef": {"kind": kind, "name": "a"}, "schedule": "@daily", "store": {"volume": {"claimName": "b"}}}
+    schedule = world.store.create({**head, "spec": fields})
+    ready = {"type": "Ready", "status": "True", "observedGeneration": 1}
+    status = {"phase": "Active", "observedGeneration": 1, "conditions": [ready]}
+    world.store.apply({**schedule, "status": status}, status=True)
+    world.reconcile_migration()
+    assert ("TargetNotBackedUp" in {warning.reason for warning in world.status.warnings}) == is_warned
