@@ -54,6 +54,7 @@ nav:
           - how-to/production-cluster.md
           - how-to/bind-hosted.md
           - how-to/back-up.md
+          - how-to/back-up-unmanaged.md
           - how-to/restore.md
           - how-to/recover-disaster.md
           - how-to/test-disaster-recovery.md
@@ -89,6 +90,7 @@ nav:
           - how-to/point-in-time-recovery.md
           - how-to/undelete.md
           - how-to/import-snapshot.md
+          - how-to/restore-unmanaged.md
           - how-to/recover-quorum.md
       - API servers:
           - how-to/external-etcd.md
