@@ -18,7 +18,7 @@ KEYWORDS = {
     "plugin": "plugin",
     "healing": "healing recovery corruption partition slow_members repairs bootstrap_guard datadir",
     "restore": "restore replay import drill relay",
-    "backup": "backup backups catalog continuous encryption schedule snapshot store stores",
+    "backup": "backup backups catalog continuous encryption schedule snapshot store stores unmanaged",
     "tls": "tls pki ca cas certificate certificates handshake",
     "environments": "network locked_down pod_admission kubelet_timing arm64",
     "access": "access auth users proxy gateway password applications",

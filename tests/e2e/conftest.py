@@ -23,6 +23,7 @@ from e2e.framework.cluster import Etcd, fresh_namespace
 from e2e.framework.diagnostics import OperatorLogs
 from e2e.framework.exclusive import hold_run_lock
 from e2e.framework.shared_cluster import SharedCluster
+from e2e.framework.unmanaged import Unmanaged
 from e2e.framework.volumes import VolumeProvisioner
 from localcluster.build import artifacts
 from localcluster.cluster import Cluster as LocalCluster
@@ -55,7 +56,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
             report.sections.append((f"What happened in {namespace}", fixtures["operator_logs"].report(namespace)))
     if report.failed:
         for name, value in fixtures.items():
-            if isinstance(value, Migration | Guest):
+            if isinstance(value, Migration | Guest | Unmanaged):
                 report.sections.append((f"What happened to the {name}", value.report()))
         if "shared_cluster" in fixtures:
             fixtures["shared_cluster"].mark_failed()
