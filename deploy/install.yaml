@@ -11069,6 +11069,8 @@ rules:
   - apiserverbindings/status
   - etcdmigrations
   - etcdmigrations/status
+  - unmanagedetcds
+  - unmanagedetcds/status
   verbs:
   - get
   - list
@@ -11096,6 +11098,7 @@ rules:
   - etcdkeyrestores
   - apiserverbindings
   - etcdmigrations
+  - unmanagedetcds
   verbs:
   - create
   - update

@@ -18,6 +18,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import OWN_KINDS
 from etcd_operator.core.kube.names import (
+    DIVERGED_TIMELINE,
     FORCE_CA_ROTATION,
     GIVE_UP_PREVIOUS_DATA,
     INHERITED_SETTINGS,
@@ -49,6 +50,7 @@ TENANT_RULES = [
     {"apiGroups": [""], "resources": ["persistentvolumeclaims"], "resourceNames": ["mine"], "verbs": ["update"]},
     {"apiGroups": ["apps"], "resources": ["deployments"], "resourceNames": ["mine"], "verbs": ["patch"]},
     {**OWN_RESOURCES, "resourceNames": ["mine"], "verbs": ["restore"]},
+    {"apiGroups": [GROUP], "resources": ["unmanagedetcds"], "resourceNames": ["b"], "verbs": ["use"]},
 ]
 MINE, THEIRS = {"name": "mine"}, {"name": "theirs"}
 STORE = {"s3": {"bucket": "b", "credentialsRef": MINE}}
@@ -62,6 +64,7 @@ VALID_SPECS: dict[str, Manifest] = {
     "EtcdKeyRestore": {"clusterRef": {"name": "a"}, "from": {"backupRef": MINE}, "keys": {"prefix": "/a"}},
     "ApiServerBinding": {"clusterRef": {"name": "a"}, "target": {"kubeadm": {"kubeconfigRef": MINE}}},
     "EtcdMigration": {"clusterRef": {"name": "a"}, "source": SOURCE, "kubeadm": {"kubeconfigRef": MINE}},
+    "UnmanagedEtcd": SOURCE,
 }
 
 
@@ -87,6 +90,7 @@ def with_template(template: Manifest) -> Iterator[Manifest]:
     yield resource("EtcdBackup", helpers={"podTemplate": template})
     yield resource("EtcdBackupSchedule", helpers={"podTemplate": template})
     yield resource("ApiServerBinding", helpers={"podTemplate": template})
+    yield resource("UnmanagedEtcd", helpers={"podTemplate": template})
     yield resource("EtcdMigration", kubeadm={"kubeconfigRef": MINE, "helpers": {"podTemplate": template}})
 
 
@@ -139,6 +143,14 @@ def with_tls(**tls: Any) -> Iterator[Manifest]:
 def with_image(image: str) -> Iterator[Manifest]:
     yield from with_cluster_spec(image={"repository": image})
     yield from with_cluster_spec(proxy={"image": image})
+    yield resource("UnmanagedEtcd", image={"repository": image})
+
+
+def with_unmanaged_etcd(name: str) -> Iterator[Manifest]:
+    yield merged(resource("UnmanagedEtcd"), {"metadata": {"name": name}})
+    for kind in ("EtcdBackup", "EtcdBackupSchedule", "EtcdKeyRestore"):
+        yield resource(kind, clusterRef={"kind": "UnmanagedEtcd", "name": name})
+    yield resource("EtcdMigration", source={"unmanagedEtcdRef": {"name": name}})
 
 
 def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
@@ -167,6 +179,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "ServiceAccount admin", with_template({"spec": {"serviceAccountName": "admin"}})
     yield "pull secret theirs", with_template({"spec": {"imagePullSecrets": [{"name": "registry"}, THEIRS]}})
     yield "pull secret theirs", with_cluster_spec(image={"pullSecrets": [THEIRS]})
+    yield "pull secret theirs", [resource("UnmanagedEtcd", image={"pullSecrets": [THEIRS]})]
     for kind, required in (("s3", {"bucket": "b"}), ("gcs", {"bucket": "b"}), ("azure", AZURE)):
         yield "ServiceAccount admin", with_store(**{kind: {**required, "serviceAccountName": "admin"}})
         yield "Secret theirs", with_store(**{kind: {**required, "credentialsRef": THEIRS}})
@@ -193,7 +206,14 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
             "may not restore",
             [resource(kind, None, **{"from": {field: THEIRS}}) for kind in ("EtcdRestore", "EtcdKeyRestore")],
         )
-    yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in list(VALID_SPECS)[1:]]
+    referring_kinds = [kind for kind, spec in VALID_SPECS.items() if "clusterRef" in spec]
+    yield "Secret theirs-client", [resource(kind, clusterRef=THEIRS) for kind in referring_kinds]
+    # The tenant has access to EtcdCluster a and to UnmanagedEtcd b, but not to their namesakes.
+    yield "may not use UnmanagedEtcd a.", with_unmanaged_etcd("a")
+    yield "Secret b-client", [resource(kind, clusterRef={"name": "b"}) for kind in referring_kinds]
+    namesake = {"clusterRef": {"kind": "UnmanagedEtcd", "name": "b"}, **uploaded_for("b")}
+    yield "from a store on a PersistentVolumeClaim", [resource("EtcdKeyRestore", None, **namesake)]
+    yield "Secret theirs", [resource("UnmanagedEtcd", None, **{key: THEIRS}) for key in ("tlsRef", "passwordRef")]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret x-client", [resource("ApiServerBinding", overrides=overrides_to("x"))]
     yield "Secret theirs", [resource("ApiServerBinding", target={"kubeadm": {"kubeconfigRef": THEIRS}})]
@@ -230,6 +250,7 @@ def allowed_objects() -> Iterator[Manifest]:
         yield resource(kind, store={"volume": {"claimName": "mine"}})
     yield resource("EtcdRestore", None, **uploaded_for("a"))
     yield from with_identity(MINE)
+    yield from with_unmanaged_etcd("b")
     for tls in (PROVIDED, {**ISSUED, "caRef": MINE}, {"mode": "Disabled"}):
         yield merged(resource("EtcdCluster", tls={"client": tls, "peer": tls}), {"metadata": {"name": "a"}})
     yield from with_tls(mode="Managed")
@@ -330,6 +351,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
         )
         assert not await tenancy.error_of(user, resource("EtcdRestore", None, **{"from": {"backupRef": THEIRS}}))
         assert not any([await tenancy.error_of(user, manifest) for manifest in with_data_from_claim()])
+        assert not any([await tenancy.error_of(user, manifest) for manifest in with_unmanaged_etcd("theirs")])
         shared = {"mode": "Issuer", "issuerRef": {**PEERS, **THEIRS}}
         assert "issuers are not allowed" in await tenancy.error_of(
             user, resource("EtcdCluster", tls={"client": shared})
@@ -419,6 +441,19 @@ async def test_operator_and_exempt_users_are_not_restricted(tenancy: Tenancy, te
                 ({"kubeadm": {"kubeconfigRef": THEIRS}}, {"confirm": "id"}),
             )
         ),
+        *(
+            ("UnmanagedEtcd", spec, {"metadata": {"labels": {"team": "a"}}}, {"spec": change})
+            for spec, change in (
+                ({"passwordRef": THEIRS}, {"endpoints": ["https://attacker:2379"]}),
+                ({"tlsRef": THEIRS}, {"allowUndelete": True}),
+            )
+        ),
+        (
+            "EtcdBackupSchedule",
+            {"clusterRef": {"kind": "UnmanagedEtcd", "name": "a"}},
+            {"metadata": {"labels": {"team": "a"}}},
+            {"spec": {"retention": {"keepLast": 1}}},
+        ),
         (
             "EtcdCluster",
             {"bootstrap": {"from": {"store": {"s3": {**STORE["s3"], "caRef": THEIRS}}, "name": "b"}}},
@@ -502,6 +537,27 @@ async def test_change_that_can_destroy_data_requires_the_client_secret(
     try:
         await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}})
         with pytest.raises(Forbidden, match="Secret b-client"):
+            await tenant.patch(*location, change)
+    finally:
+        await kube.delete(*location)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"spec": {"endpoints": ["https://attacker:2379"], "tlsRef": None, "passwordRef": None}},
+        {"metadata": {"annotations": {DIVERGED_TIMELINE: "1"}}},
+    ],
+    ids=["other etcd", "other timeline"],
+)
+async def test_changing_an_unmanaged_etcd_requires_the_verb_use(
+    tenancy: Tenancy, tenant: Kube, kube: Kube, change: Manifest
+) -> None:
+    await kube.create(merged(resource("UnmanagedEtcd"), {"metadata": {"namespace": tenancy.namespace, "name": "a"}}))
+    location = (OWN_KINDS["UnmanagedEtcd"], tenancy.namespace, "a")
+    try:
+        await tenant.patch(*location, {"metadata": {"labels": {"team": "a"}}})
+        with pytest.raises(Forbidden, match="may not use UnmanagedEtcd a"):
             await tenant.patch(*location, change)
     finally:
         await kube.delete(*location)

@@ -32,7 +32,15 @@ spec:
     - apiGroups: [externaletcd.io]
       apiVersions: ["*"]
       operations: [CREATE, UPDATE]
-      resources: [etcdclusters, etcdbackups, etcdbackupschedules, etcdrestores, etcdkeyrestores, apiserverbindings, etcdmigrations]
+      resources:
+      - etcdclusters
+      - etcdbackups
+      - etcdbackupschedules
+      - etcdrestores
+      - etcdkeyrestores
+      - apiserverbindings
+      - etcdmigrations
+      - unmanagedetcds
   matchConditions:
   # The operator copies settings only from objects that this policy has checked.
   - name: not-the-operator
@@ -91,6 +99,11 @@ spec:
   # spec.confirm uses them to stop the source and to reconfigure the control plane.
   - name: migrations
     expression: "variables.kind == 'EtcdMigration' && variables.spec != variables.oldSpec ? [variables.spec] : []"
+  # The same applies to an UnmanagedEtcd, where spec.allowUndelete lets the credentials write.
+  - name: connections
+    expression: >-
+      variables.migrations.map(spec, spec.source)
+      + (variables.kind == 'UnmanagedEtcd' && variables.spec != variables.oldSpec ? [variables.spec] : [])
   - name: podFields
     expression: >-
       variables.templates.map(template, template.?spec.orValue({}).filter(field,
@@ -111,7 +124,7 @@ spec:
   {{- end }}
   - name: images
     expression: >-
-      ({{ include $changed (list "cluster" "image.repository") }}
+      ({{ include $changed (list "spec" "image.repository") }}
       + {{ include $changed (list "cluster" "proxy.image") }})
       .filter(image, !{{ concat $policy.images (list $etcdImage $proxyImage) | toJson }}
       .exists(allowed, allowed in [string(image), string(image).split('@')[0].find('^(.*/)?[^:]*')]))
@@ -123,13 +136,15 @@ spec:
   - name: pullSecrets
     expression: >-
       (variables.templates.map(template, template.?spec.?imagePullSecrets.orValue([]))
-      + {{ include $changed (list "cluster" "image.pullSecrets") }})
+      + {{ include $changed (list "spec" "image.pullSecrets") }})
       .map(list, list.filter(secret, !(secret.name in {{ toJson $policy.pullSecrets }})))
       .filter(list, size(list) > 0)
   - name: clusterName
     expression: >-
-      variables.kind == 'EtcdCluster' ? dyn(object).metadata.name
+      variables.kind in ['EtcdCluster', 'UnmanagedEtcd'] ? dyn(object).metadata.name
       : variables.spec.clusterRef.name
+  - name: isUnmanaged
+    expression: variables.spec.?clusterRef.?kind.orValue(variables.kind) == 'UnmanagedEtcd'
   # Whoever chooses the CA can sign a certificate for root, or for a member, which receives all data. This also applies
   # to a new cluster, because it adopts the retained volumes of an earlier cluster with the same name.
   - name: choosesCA
@@ -169,7 +184,8 @@ spec:
   # Whether the request can send the cluster's data or credentials somewhere, or replace or delete its data.
   - name: usesCluster
     expression: >-
-      has(variables.spec.clusterRef) && (variables.spec != variables.oldSpec || size(variables.changedKeys) > 0)
+      (has(variables.spec.clusterRef) || variables.isUnmanaged)
+      && (variables.spec != variables.oldSpec || size(variables.changedKeys) > 0)
       || variables.choosesCA
       || variables.discardsData
       || variables.changedKeys.exists(key, key in ['externaletcd.io/keep-current-data',
@@ -197,12 +213,17 @@ spec:
       + variables.encryption.map(keys, has(keys.identityRef), keys.identityRef)
       + variables.passwordClients.map(client, client.password.secretRef)
       + variables.kubeadmTargets.map(target, target.kubeconfigRef)
-      + variables.migrations.map(spec, has(spec.source.tlsRef), spec.source.tlsRef)
-      + variables.migrations.map(spec, has(spec.source.passwordRef), spec.source.passwordRef)
+      + variables.connections.map(etcd, has(etcd.tlsRef), etcd.tlsRef)
+      + variables.connections.map(etcd, has(etcd.passwordRef), etcd.passwordRef)
       + variables.migrations.map(spec, has(spec.kubeadm), spec.kubeadm.kubeconfigRef))
       .map(reference, string(reference.name))
-      + (variables.usesCluster ? [string(variables.clientSecret)] : [])
+      + (variables.usesCluster && !variables.isUnmanaged ? [string(variables.clientSecret)] : [])
       + variables.overrideSecrets
+  # The UnmanagedEtcd that the request uses, if any. Changing one counts, because it redirects the objects that name it.
+  - name: unmanagedEtcds
+    expression: >-
+      (variables.usesCluster && variables.isUnmanaged ? [string(variables.clusterName)] : [])
+      + variables.connections.map(etcd, has(etcd.unmanagedEtcdRef), string(etcd.unmanagedEtcdRef.name))
   - name: issuers
     expression: >-
       variables.tls.map(tls, has(tls.issuerRef), string(tls.issuerRef.?kind.orValue('Issuer')) + '.'
@@ -263,6 +284,15 @@ spec:
       'This request uses Secret ' + variables.secrets[{{ $index }}] + ', which you may not read. Ask for permission to get it.'
     reason: Forbidden
   {{- end }}
+  # A policy cannot look up the Secrets of an UnmanagedEtcd, and permission to update it does not imply access to them.
+  - expression: >-
+      variables.unmanagedEtcds.all(name, authorizer.group('externaletcd.io').resource('unmanagedetcds')
+      .namespace(request.namespace).name(name).check('use').allowed()
+      || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed())
+    messageExpression: >-
+      'You may not use UnmanagedEtcd ' + variables.unmanagedEtcds[0] + '. Ask for the verb use on it in unmanagedetcds,'
+      + ' or for permission to get all Secrets in the namespace.'
+    reason: Forbidden
   - expression: >-
       variables.stores.all(store, !has(store.volume) || authorizer.group('').resource('persistentvolumeclaims')
       .namespace(request.namespace).name(store.volume.claimName).check('update').allowed())
@@ -297,7 +327,7 @@ spec:
   # file that the plugin uploads for the cluster that is restored in place.
   - expression: >-
       variables.sources.all(source, !source.?store.?volume.hasValue()
-      || has(variables.spec.clusterRef) && source.store.volume.?path.orValue('') == ''
+      || has(variables.spec.clusterRef) && !variables.isUnmanaged && source.store.volume.?path.orValue('') == ''
       && source.?snapshot.?sha256.hasValue() && source.snapshot.path
       == 'upload-' + string(variables.clusterName) + '-' + string(source.snapshot.sha256).substring(0, 12))
       || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()

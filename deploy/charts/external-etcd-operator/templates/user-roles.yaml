@@ -25,6 +25,8 @@ rules:
   - apiserverbindings/status
   - etcdmigrations
   - etcdmigrations/status
+  - unmanagedetcds
+  - unmanagedetcds/status
   verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -45,5 +47,6 @@ rules:
   - etcdkeyrestores
   - apiserverbindings
   - etcdmigrations
+  - unmanagedetcds
   verbs: [create, update, patch, delete, deletecollection]
 {{- end }}
