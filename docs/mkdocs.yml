@@ -105,6 +105,7 @@ nav:
       - troubleshooting/restore.md
       - troubleshooting/binding.md
       - troubleshooting/migration.md
+      - troubleshooting/unmanaged.md
       - troubleshooting/alerts.md
       - how-to/support-report.md
   - Concepts:
@@ -125,6 +126,7 @@ nav:
           - reference/etcdkeyrestore.md
           - reference/etcdmigration.md
           - reference/apiserverbinding.md
+          - reference/unmanagedetcd.md
           - reference/annotations.md
           - reference/input-limits.md
       - Operator and tools:

@@ -118,6 +118,11 @@ MIGRATION_DOWNTIME_START = Gauge(
     "writes.",
     (*CLUSTER_LABELS, "migration"),
 )
+UNMANAGED_CONDITION = Gauge(
+    "unmanaged_condition",
+    "1 for the current status and reason of each condition of the UnmanagedEtcd, whose name is in etcd_cluster.",
+    CONDITION.labels,
+)
 GAUGES = (
     OBJECTS,
     PHASE,
@@ -138,6 +143,7 @@ GAUGES = (
     BINDING_CONDITION,
     MIGRATION_CONDITION,
     MIGRATION_DOWNTIME_START,
+    UNMANAGED_CONDITION,
 )
 
 
@@ -192,6 +198,8 @@ def _object_samples(key: Key, manifest: Manifest) -> Iterator[Sample]:
     match key.kind:
         case "EtcdCluster":
             yield from _cluster_samples((key.namespace, key.name), status)
+        case "UnmanagedEtcd":
+            yield from _unmanaged_samples((key.namespace, key.name), manifest["spec"], status)
         case "EtcdBackup":
             yield from _backup_samples((key.namespace, manifest["spec"]["clusterRef"]["name"]), status)
         case "EtcdBackupSchedule":
@@ -227,6 +235,12 @@ def _cluster_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Samp
         certificate_labels = (*labels, certificate["name"], certificate["type"])
         yield Sample(EXPIRY, certificate_labels, _unix_time(certificate["notAfter"]))
         yield Sample(RENEWAL, certificate_labels, _unix_time(certificate["renewalTime"]))
+
+
+def _unmanaged_samples(labels: tuple[str, ...], spec: Manifest, status: Manifest) -> Iterator[Sample]:
+    yield from _condition_samples(UNMANAGED_CONDITION, labels, status)
+    if "tlsRef" in spec and "certificateExpiresAt" in status:
+        yield Sample(EXPIRY, (*labels, spec["tlsRef"]["name"], "Leaf"), _unix_time(status["certificateExpiresAt"]))
 
 
 def _backup_samples(labels: tuple[str, ...], status: Manifest) -> Iterator[Sample]:

@@ -9,6 +9,7 @@ import yaml
 
 from devtools.project import ROOT
 from etcd_operator.api.cluster.reasons import Reason
+from etcd_operator.core.helper.monitor import UnmanagedReason
 from etcd_operator.runtime import object_metrics as gauges
 from localcluster.build import programs
 from localcluster.progress import Progress
@@ -38,6 +39,10 @@ def member(name: str, values: str, labels: str = "", pod: str = "a-0") -> Series
 
 def available(status: str, reason: Reason, values: str = ALWAYS) -> Series:
     return gauge(gauges.CONDITION, "Available", status, reason, values=values)
+
+
+def unmanaged(condition: str, status: str, reason: UnmanagedReason, values: str = ALWAYS) -> Series:
+    return OPERATOR | gauge(gauges.UNMANAGED_CONDITION, condition, status, reason, values=values)
 
 
 def voters(healthy: int, total: int, *, tolerated: int) -> Series:
@@ -88,6 +93,7 @@ UNREACHABLE = member("up", AT_FIRST) | member("etcd_server_has_leader", "1x4 sta
 PODS_DELETED = UNREACHABLE | member("up", "1x4 stale")
 PROXY = {f'up{{{CLUSTER}, job="eeo-proxy"}}': ALWAYS}
 UNBOUND = gauge(gauges.BINDING_CONDITION, "tenant", "api", "Ready", "False", "Updating")
+UNMANAGED = unmanaged("Ready", "True", UnmanagedReason.AS_EXPECTED)
 LOST_WITHOUT_OPERATOR = ["EtcdQuorumLost", "EtcdOperatorNoLeader"]
 
 CASES: dict[str, tuple[Series, list[str]]] = {
@@ -169,6 +175,37 @@ CASES: dict[str, tuple[Series, list[str]]] = {
     "short-lived-certificate": (HEALTHY | certificate(renewal=1800, expiry=3600), []),
     "renewal-due": (HEALTHY | certificate(renewal=-14 * DAY, expiry=16 * DAY), []),
     "renewal-overdue": (HEALTHY | certificate(renewal=-16 * DAY, expiry=14 * DAY), ["EtcdCertificateExpiring"]),
+    "unmanaged": (UNMANAGED | unmanaged("Degraded", "False", UnmanagedReason.AS_EXPECTED), []),
+    "unmanaged-starting": (unmanaged("Ready", "Unknown", UnmanagedReason.STARTING, "1x4 stale"), []),
+    "unmanaged-not-monitored": (
+        unmanaged("Ready", "Unknown", UnmanagedReason.NOT_MONITORED),
+        ["EtcdUnmanagedNotReady"],
+    ),
+    "unmanaged-down-for-changing-reasons": (
+        unmanaged("Ready", "False", UnmanagedReason.NO_QUORUM, "1x5 stale")
+        | unmanaged("Ready", "False", UnmanagedReason.UNREACHABLE, "_x6 1x5 stale"),
+        ["EtcdUnmanagedNotReady"],
+    ),
+    "unmanaged-alarm": (UNMANAGED | unmanaged("Degraded", "True", UnmanagedReason.ALARM), ["EtcdUnmanagedAlarm"]),
+    "unmanaged-member-restart": (
+        UNMANAGED | unmanaged("Degraded", "True", UnmanagedReason.MEMBER_UNREACHABLE, "1x9 stale"),
+        [],
+    ),
+    "unmanaged-certificate": (
+        UNMANAGED
+        | unmanaged("Degraded", "True", UnmanagedReason.CERTIFICATE_EXPIRING)
+        | gauge(gauges.EXPIRY, "tls", "Leaf", values=f"{DAY}x30"),
+        ["EtcdUnmanagedDegraded"],
+    ),
+    "unmanaged-backups": (
+        UNMANAGED
+        | gauge(gauges.BACKUP_TOO_OLD, "daily")
+        | gauge(gauges.RETENTION_PAUSED, "daily")
+        | gauge(gauges.RECORDER_LAG, "daily", values="0+60x30")
+        | gauge(gauges.LAST_GAP, "daily")
+        | gauge(gauges.LAST_GAP_DURATION, "daily", values="600x30"),
+        ["EtcdBackupStale", "EtcdBackupRetentionPaused", "EtcdRecorderLagging", "EtcdRestoreGap"],
+    ),
     "binding": (HEALTHY | UNBOUND, ["EtcdBindingBroken"]),
     "binding-of-migration": (
         HEALTHY | gauge(gauges.BINDING_CONDITION, "tenant", "api", "Ready", "False", "WaitingForCutover"),

@@ -18,6 +18,7 @@ from etcd_operator.core.apiserver import arguments, static_pod
 from etcd_operator.core.apiserver.reasons import Reason as BindingReason
 from etcd_operator.core.apiserver.task import KUBERNETES_DIR, PKI_FOLDER
 from etcd_operator.core.backup.reasons import BackupReason, RestoreReason, ScheduleReason
+from etcd_operator.core.helper.monitor import UnmanagedReason
 from etcd_operator.core.migration.protocol import CheckReason
 from etcd_operator.core.migration.reasons import MigrationReason
 from support.docs import code_blocks
@@ -33,6 +34,7 @@ REASONS_BY_PAGE: dict[str, Iterable[str]] = {
     "restore.md": {*RestoreReason, "Pending", *get_args(RestorePhase), *get_args(KeyRestorePhase)},
     "binding.md": BindingReason,
     "migration.md": {*MigrationReason, *CheckReason},
+    "unmanaged.md": UnmanagedReason,
 }
 
 

@@ -45,6 +45,22 @@ def test_cluster_gauges_follow_status_until_deletion() -> None:
     assert not any(series(metrics, gauge.name) for gauge in GAUGES)
 
 
+def test_unmanaged_etcd_has_its_own_condition_gauge_and_no_renewal_time() -> None:
+    metrics = Metrics()
+    status = {
+        "phase": "Degraded",
+        "quorum": "2/3",
+        "certificateExpiresAt": "1970-01-01T00:00:20Z",
+        "conditions": [{"type": "Degraded", "status": "True", "reason": "Alarm"}],
+    }
+    metrics.record_object(Key("UnmanagedEtcd", "ns", "a"), {"spec": {"tlsRef": {"name": "tls"}}, "status": status})
+    assert {gauge.name: samples for gauge in GAUGES if (samples := series(metrics, gauge.name))} == {
+        "objects": {("UnmanagedEtcd", "Degraded", "True"): 1},
+        "unmanaged_condition": {("ns", "a", "Degraded", "True", "Alarm"): 1},
+        "certificate_expiry_timestamp_seconds": {("ns", "a", "tls", "Leaf"): 20},
+    }
+
+
 def test_objects_are_counted_only_while_leading() -> None:
     metrics = Metrics()
     for name, condition in (("a", "Ready=True"), ("b", "Ready=True"), ("c", "Ready=False")):

@@ -283,6 +283,53 @@ groups:
         The remaining validity of Secret {{ $labels.secret }} is {{ $value | humanizeDuration }}.
         Run: kubectl etcd status {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
 
+  # This is only a warning, because etcd can be healthy while the monitor or its credentials are not.
+  - alert: EtcdUnmanagedNotReady
+    expr: |
+      last_over_time((
+        group by (etcd_namespace, etcd_cluster) (
+          external_etcd_operator_unmanaged_condition{condition="Ready", status!="True"}
+        )
+      )[2m:30s])
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: An etcd cluster that the operator does not run is unavailable, or cannot be checked.
+      description: >-
+        Backups of UnmanagedEtcd {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} may fail.
+        Run: kubectl describe unmanagedetcd {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
+
+  - alert: EtcdUnmanagedAlarm
+    expr: |
+      group by (etcd_namespace, etcd_cluster) (
+        external_etcd_operator_unmanaged_condition{condition="Degraded", status="True", reason="Alarm"}
+      )
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: An etcd cluster that the operator does not run has an alarm.
+      description: >-
+        UnmanagedEtcd {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} rejects writes.
+        Run: kubectl describe unmanagedetcd {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
+
+  - alert: EtcdUnmanagedDegraded
+    expr: |
+      last_over_time((
+        group by (etcd_namespace, etcd_cluster, reason) (
+          external_etcd_operator_unmanaged_condition{condition="Degraded", status="True", reason!="Alarm"}
+        )
+      )[2m:30s])
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: An etcd cluster that the operator does not run needs attention.
+      description: >-
+        UnmanagedEtcd {{ $labels.etcd_namespace }}/{{ $labels.etcd_cluster }} is degraded ({{ $labels.reason }}).
+        Run: kubectl describe unmanagedetcd {{ $labels.etcd_cluster }} -n {{ $labels.etcd_namespace }}
+
   - alert: EtcdBindingBroken
     expr: |
       last_over_time((
