@@ -28,6 +28,7 @@ BASES = {
     "etcdrestore": "etcdrestore.yaml",
     "apiserverbinding": "apiserverbinding-hosted.yaml",
     "etcdmigration": "etcdmigration.yaml",
+    "unmanagedetcd": "unmanagedetcd.yaml",
 }
 SHORT_NAMES = {
     "etcd": "etcdcluster",

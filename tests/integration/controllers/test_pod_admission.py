@@ -12,6 +12,7 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.api.cluster.status import EtcdClusterStatus, HelpersStatus
 from etcd_operator.api.pods import HelperSpec
 from etcd_operator.api.store import BackupLocation, Store
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Forbidden, KubeError
 from etcd_operator.clients.kube.resources import NAMESPACES, resource_of
@@ -21,6 +22,7 @@ from etcd_operator.controllers.cluster.operations.restore.relay_pod import relay
 from etcd_operator.controllers.cluster.resources.stateful_set import member_pod
 from etcd_operator.controllers.schedule.execute import RestoreAdmission
 from etcd_operator.controllers.schedule.resources import recorder_deployment
+from etcd_operator.controllers.unmanaged.resources import monitor_deployment
 from etcd_operator.core.backup.store_pod import StoreTask
 from etcd_operator.core.helper.pod import pod_of
 from etcd_operator.core.kube.names import Manifest
@@ -204,12 +206,14 @@ async def test_default_pods_pass_the_common_policies(tenant: Tenant, old: Manife
     applied, store = make_applied(), {"volume": {"claimName": "backups"}}
     location = BackupLocation.model_validate({"store": store, "name": "old"})
     task = StoreTask(name="helper", store=location.store, arguments=("list",), settings=HelperSpec(), network=None)
+    connection = {"endpoints": ["https://a:2379"], "tlsRef": {"name": "tls"}, "passwordRef": {"name": "password"}}
     installed = yaml.safe_load_all((ROOT / "deploy" / "install-namespaced.yaml").read_text())
     for manifest in (
         member_pod(replace(applied, spec=EtcdClusterSpec(), renderings={}), {"metadata": old["metadata"]}),
         task.build_pod("agent", {}),
         relay_pod(applied, location, image="agent", directory_id="d"),
         recorder_deployment(schedule_observation().schedule, EtcdClusterSpec(), ETCD_ACCESS, "agent", (), BOOTSTRAP),
+        monitor_deployment(UnmanagedEtcd.model_validate({"metadata": {"name": "a"}, "spec": connection}), "agent"),
         next(item for item in installed if item and item["kind"] == "Deployment"),
     ):
         spec = {**pod_of(manifest)["spec"], "serviceAccountName": "", "priorityClassName": ""}

@@ -4,12 +4,21 @@ import json
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import closing
+from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 import yaml
 
 from devtools.project import ROOT
+from etcd_operator.api.base import API_VERSION
+from etcd_operator.api.cluster.status import HelpersStatus
+from etcd_operator.api.unmanaged import UnmanagedEtcd
+from etcd_operator.controllers.unmanaged.state import Observation
+from etcd_operator.controllers.unmanaged.status import build_status
+from etcd_operator.core.helper.monitor import EtcdFacts, MonitorReport, UnmanagedReason
+from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from localcluster.build import programs
 from localcluster.progress import Progress
@@ -29,6 +38,7 @@ FAILED = ("Degraded", "Failed")
 #: Flux keeps waiting, because the operator or the user can still resolve the problem.
 DEGRADED = ("Degraded", "InProgress")
 
+FACTS = EtcdFacts(cluster_id="e1", revision=1, version="3.6.0")
 GUIDE = (ROOT / "docs/content/how-to/gitops.md").read_text()
 
 
@@ -207,3 +217,34 @@ def test_migration(world: Simulation, health: Health) -> None:
     assert health(kind, MIGRATION) == PROGRESSING
     world.run_until(lambda: world.phase(kind, MIGRATION) == "Completed")
     assert health(kind, MIGRATION) == HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("report", "silent_seconds", "expected"),
+    [
+        (None, 0, PROGRESSING),
+        (None, 600, DEGRADED),
+        (MonitorReport(facts=FACTS), 0, HEALTHY),
+        (MonitorReport(facts=replace(FACTS, alarms=("NOSPACE",))), 0, ("Degraded", "Current")),
+        (MonitorReport(reason=UnmanagedReason.UNREACHABLE, message="No response."), 0, DEGRADED),
+    ],
+    ids=["starting", "not monitored", "ready", "alarm", "unreachable"],
+)
+def test_unmanaged_etcd(
+    report: MonitorReport | None, silent_seconds: float, expected: tuple[str, str], tmp_path: Path
+) -> None:
+    manifest: Manifest = {
+        "apiVersion": API_VERSION,
+        "kind": "UnmanagedEtcd",
+        "metadata": {"name": "a", "generation": 1},
+        "spec": {"endpoints": ["https://a:2379"]},
+    }
+    observed = Observation(
+        etcd=UnmanagedEtcd.model_validate(manifest),
+        at=datetime(2026, 1, 1, tzinfo=UTC),
+        agent=HelpersStatus(image="i"),
+        report=report,
+        silent_seconds=silent_seconds,
+    )
+    manifest["status"] = as_json(build_status(observed))
+    assert (argo_cd_health(manifest, tmp_path), flux_health(manifest)) == expected

@@ -30,6 +30,7 @@ SAMPLES = {
     "EtcdKeyRestore": "etcdkeyrestore",
     "ApiServerBinding": "apiserverbinding-hosted",
     "EtcdMigration": "etcdmigration",
+    "UnmanagedEtcd": "unmanagedetcd",
 }
 
 

@@ -19,6 +19,7 @@ from etcd_operator.controllers.keyrestore.controller import EtcdKeyRestoreContro
 from etcd_operator.controllers.migration.controller import EtcdMigrationController
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.controllers.unmanaged.controller import UnmanagedEtcdController
 from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
@@ -37,6 +38,7 @@ CONTROLLERS: dict[str, type[BaseController[Any]]] = {
     "etcdrestore": EtcdRestoreController,
     "etcdkeyrestore": EtcdKeyRestoreController,
     "etcdmigration": EtcdMigrationController,
+    "unmanagedetcd": UnmanagedEtcdController,
 }
 SECRET = "hunter2"
 
@@ -124,6 +126,7 @@ async def test_exception_during_deletion_is_reported(kube: Kube, namespace: str,
         ("etcdcluster-minimal", "Available", "Restoring", "Restoring"),
         ("apiserverbinding-hosted", "Bound", "Bound", "Degraded"),
         ("etcdbackupschedule", "UpToDate", "Active", "Degraded"),
+        ("unmanagedetcd", "Degraded", "Degraded", "Unknown"),
     ],
 )
 async def test_ready_object_stops_being_ready_at_the_second_failure(

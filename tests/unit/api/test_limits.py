@@ -26,6 +26,7 @@ MINIMAL_SPECS: dict[str, dict[str, Any]] = {
         "source": {"endpoints": ["http://a:1"]},
         "kubeadm": {"kubeconfigRef": {"name": "a"}},
     },
+    "UnmanagedEtcd": {"endpoints": ["http://a:1"]},
 }
 
 

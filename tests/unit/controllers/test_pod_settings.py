@@ -15,6 +15,7 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import RestoreSource
 from etcd_operator.api.store import BackupLocation
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.controllers.backup.resources import build_lookup_job, build_remove_job, build_save_job, job_settings
 from etcd_operator.controllers.cluster.operations.common.volume_pod import build_cleanup_pod
 from etcd_operator.controllers.cluster.operations.recovery import recovery_pod
@@ -31,7 +32,9 @@ from etcd_operator.controllers.keyrestore.resources import build_run
 from etcd_operator.controllers.migration.resources import Builder as MigrationBuilder
 from etcd_operator.controllers.schedule.plan.restore_admission import sample_staging_pod
 from etcd_operator.controllers.schedule.resources import recorder_deployment
+from etcd_operator.controllers.unmanaged.resources import monitor_deployment
 from etcd_operator.core.backup.store_access import StoreAccess, backup_settings_problems, store_access
+from etcd_operator.core.backup.unmanaged import cluster_view
 from etcd_operator.core.helper.limit_ranges import fit_resources, has_default_resources
 from etcd_operator.core.helper.protocol import REVISION_VARIABLE
 from etcd_operator.core.helper.settings import RESERVED_VOLUMES, inherited_settings_annotation
@@ -100,6 +103,18 @@ def recorder_pod(applied: AppliedCluster) -> Manifest:
     return template_of(recorder_deployment(schedule, applied.spec, ETCD_ACCESS, "i", (), BOOTSTRAP))
 
 
+def unmanaged_etcd(applied: AppliedCluster) -> UnmanagedEtcd:
+    """Build an UnmanagedEtcd with the helper settings of `applied`. It has no members to inherit from."""
+    connection = {"endpoints": ["https://old:2379"], "tlsRef": {"name": "tls"}, "passwordRef": {"name": "password"}}
+    spec = {**connection, "helpers": applied.spec.helpers, "image": applied.spec.image}
+    return UnmanagedEtcd.model_validate({"metadata": {"name": "a"}, "spec": spec})
+
+
+def unmanaged_backup_pod(applied: AppliedCluster) -> Manifest:
+    own = backup(clusterRef={"kind": "UnmanagedEtcd", "name": "a"}, verify="Restore")
+    return template_of(build_save_job(own, cluster_view(unmanaged_etcd(applied)), image="i"))
+
+
 def usage_pod(applied: AppliedCluster) -> Manifest:
     return member_pod("u", cluster_of(applied), HelpersStatus(image="i"))
 
@@ -144,16 +159,20 @@ PODS: dict[str, Builder] = {
     "proxy": lambda applied: template_of(proxy_deployment(applied, Login("user", "password"))),
     **HELPERS,
 }
+UNMANAGED_HELPERS: dict[str, Builder] = {
+    "monitor": lambda applied: template_of(monitor_deployment(unmanaged_etcd(applied), "i")),
+    "unmanaged backup": unmanaged_backup_pod,
+}
 
 
 def containers(pod: Manifest) -> list[Manifest]:
     return [*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]]
 
 
-@pytest.mark.parametrize("name", PODS)
+@pytest.mark.parametrize("name", PODS | UNMANAGED_HELPERS)
 def test_only_members_and_proxies_match_their_selectors(name: str) -> None:
     """The Services, budgets, NetworkPolicies, affinities and the scale subresource all use these selectors."""
-    labels = PODS[name](desired_with())["metadata"]["labels"]
+    labels = (PODS | UNMANAGED_HELPERS)[name](desired_with())["metadata"]["labels"]
     assert (selector_labels("a").items() <= labels.items()) == (name == "member")
     assert (proxy_selector("a").items() <= labels.items()) == (name == "proxy")
     # The chart selects the operator, and the pods to scrape, by this label.
@@ -192,9 +211,9 @@ def test_platform_assigns_user_ids(name: str, template: Manifest) -> None:
     assert pod["spec"]["securityContext"]["runAsNonRoot"]
 
 
-@pytest.mark.parametrize("name", [*PODS, "recorder"])
+@pytest.mark.parametrize("name", [*PODS, *UNMANAGED_HELPERS, "recorder"])
 def test_default_pod_passes_the_common_policies(name: str) -> None:
-    pod = {**PODS, "recorder": recorder_pod}[name](desired_with())
+    pod = {**PODS, **UNMANAGED_HELPERS, "recorder": recorder_pod}[name](desired_with())
     for container in pod["spec"]["containers"]:
         assert container["livenessProbe"] != container["readinessProbe"]
     for container in containers(pod):
@@ -266,17 +285,28 @@ def test_default_resources_satisfy_a_quota_that_the_members_satisfy(name: str) -
         assert resources["limits"]["cpu"] == "200m"
 
 
-@pytest.mark.parametrize("name", HELPERS)
+@pytest.mark.parametrize("name", HELPERS | UNMANAGED_HELPERS)
 def test_helper_settings_reach_every_container(name: str) -> None:
     variable = {"name": "AWS_REQUEST_PAYER", "value": "true"}
     spec = {"containers": [{"name": "helper", "env": [variable]}]}
     helpers = {"resources": RESOURCES, "podTemplate": {"metadata": {"labels": {"team": "b"}}, "spec": spec}}
-    pod = HELPERS[name](desired_with(helpers=helpers, podTemplate={"metadata": {"labels": {"team": "a"}}}))
+    applied = desired_with(helpers=helpers, podTemplate={"metadata": {"labels": {"team": "a"}}})
+    pod = (HELPERS | UNMANAGED_HELPERS)[name](applied)
     assert pod["metadata"]["labels"]["team"] == "b"
     assert {volume["name"] for volume in pod["spec"]["volumes"]} <= set(RESERVED_VOLUMES)
     for container in containers(pod):
         is_member = (name, container["name"]) == ("recovery", "etcd")
         assert (container["resources"] == RESOURCES and variable in container["env"]) != is_member
+
+
+@pytest.mark.parametrize("name", UNMANAGED_HELPERS)
+def test_helper_of_an_unmanaged_etcd_gets_its_placement_user_ids_and_pull_secrets(name: str) -> None:
+    template = {"userIDs": "Platform", "spec": {"nodeSelector": {"pool": "a"}, "tolerations": TOLERATIONS}}
+    applied = desired_with(helpers={"podTemplate": template}, image={"pullSecrets": [{"name": "registry"}]})
+    spec = UNMANAGED_HELPERS[name](applied)["spec"]
+    assert (spec["nodeSelector"], spec["imagePullSecrets"]) == ({"pool": "a"}, [{"name": "registry"}])
+    assert TOLERATIONS[0] in spec["tolerations"]
+    assert "runAsUser" not in spec["securityContext"]
 
 
 @pytest.mark.parametrize("name", [*VOLUME_HELPERS, *OTHER_HELPERS])
