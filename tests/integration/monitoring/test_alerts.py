@@ -187,6 +187,7 @@ CASES: dict[str, tuple[Series, list[str]]] = {
         ["EtcdUnmanagedNotReady"],
     ),
     "unmanaged-alarm": (UNMANAGED | unmanaged("Degraded", "True", UnmanagedReason.ALARM), ["EtcdUnmanagedAlarm"]),
+    "unmanaged-cutover": (UNMANAGED | unmanaged("Degraded", "True", UnmanagedReason.FENCED, "1x9 stale"), []),
     "unmanaged-member-restart": (
         UNMANAGED | unmanaged("Degraded", "True", UnmanagedReason.MEMBER_UNREACHABLE, "1x9 stale"),
         [],
