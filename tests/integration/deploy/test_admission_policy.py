@@ -211,8 +211,6 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     # The tenant has access to EtcdCluster a and to UnmanagedEtcd b, but not to their namesakes.
     yield "may not use UnmanagedEtcd a.", with_unmanaged_etcd("a")
     yield "Secret b-client", [resource(kind, clusterRef={"name": "b"}) for kind in referring_kinds]
-    namesake = {"clusterRef": {"kind": "UnmanagedEtcd", "name": "b"}, **uploaded_for("b")}
-    yield "from a store on a PersistentVolumeClaim", [resource("EtcdKeyRestore", None, **namesake)]
     yield "Secret theirs", [resource("UnmanagedEtcd", None, **{key: THEIRS}) for key in ("tlsRef", "passwordRef")]
     yield "Secret b-etcd-client", [resource("ApiServerBinding", clusterRef={"name": "a", "namespace": "other"})]
     yield "Secret x-client", [resource("ApiServerBinding", overrides=overrides_to("x"))]

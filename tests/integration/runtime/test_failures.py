@@ -126,14 +126,14 @@ async def test_exception_during_deletion_is_reported(kube: Kube, namespace: str,
         ("etcdcluster-minimal", "Available", "Restoring", "Restoring"),
         ("apiserverbinding-hosted", "Bound", "Bound", "Degraded"),
         ("etcdbackupschedule", "UpToDate", "Active", "Degraded"),
-        ("unmanagedetcd", "Degraded", "Degraded", "Unknown"),
+        ("unmanagedetcd", "Degraded", "Ready", "Unknown"),
     ],
 )
 async def test_ready_object_stops_being_ready_at_the_second_failure(
     kube: Kube, namespace: str, sample: str, condition: str, before: str, after: str
 ) -> None:
     subject = Subject(kube, namespace, sample)
-    await subject.create(before, Ready="True", **{condition: "True"})
+    await subject.create(before, Ready="True", **{condition: "False" if condition == "Degraded" else "True"})
     subject.controller.sync = fail
     assert (await subject.reconcile(1)).is_ready
     failed = await subject.reconcile(1)

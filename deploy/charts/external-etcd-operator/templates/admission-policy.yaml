@@ -327,7 +327,7 @@ spec:
   # file that the plugin uploads for the cluster that is restored in place.
   - expression: >-
       variables.sources.all(source, !source.?store.?volume.hasValue()
-      || has(variables.spec.clusterRef) && !variables.isUnmanaged && source.store.volume.?path.orValue('') == ''
+      || has(variables.spec.clusterRef) && source.store.volume.?path.orValue('') == ''
       && source.?snapshot.?sha256.hasValue() && source.snapshot.path
       == 'upload-' + string(variables.clusterName) + '-' + string(source.snapshot.sha256).substring(0, 12))
       || authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()
