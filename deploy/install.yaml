@@ -11144,6 +11144,8 @@ rules:
   - apiserverbindings/status
   - etcdmigrations
   - etcdmigrations/status
+  - unmanagedetcds
+  - unmanagedetcds/status
   verbs:
   - get
   - list
@@ -11171,6 +11173,7 @@ rules:
   - etcdkeyrestores
   - apiserverbindings
   - etcdmigrations
+  - unmanagedetcds
   verbs:
   - create
   - update

@@ -19,6 +19,7 @@ from etcd_operator.controllers.keyrestore.controller import EtcdKeyRestoreContro
 from etcd_operator.controllers.migration.controller import EtcdMigrationController
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.controllers.unmanaged.controller import UnmanagedEtcdController
 from etcd_operator.core.kube.conditions import status_manifest
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject
@@ -37,6 +38,7 @@ CONTROLLERS: dict[str, type[BaseController[Any]]] = {
     "etcdrestore": EtcdRestoreController,
     "etcdkeyrestore": EtcdKeyRestoreController,
     "etcdmigration": EtcdMigrationController,
+    "unmanagedetcd": UnmanagedEtcdController,
 }
 SECRET = "hunter2"
 
@@ -124,13 +126,14 @@ async def test_exception_during_deletion_is_reported(kube: Kube, namespace: str,
         ("etcdcluster-minimal", "Available", "Restoring", "Restoring"),
         ("apiserverbinding-hosted", "Bound", "Bound", "Degraded"),
         ("etcdbackupschedule", "UpToDate", "Active", "Degraded"),
+        ("unmanagedetcd", "Degraded", "Ready", "Unknown"),
     ],
 )
 async def test_ready_object_stops_being_ready_at_the_second_failure(
     kube: Kube, namespace: str, sample: str, condition: str, before: str, after: str
 ) -> None:
     subject = Subject(kube, namespace, sample)
-    await subject.create(before, Ready="True", **{condition: "True"})
+    await subject.create(before, Ready="True", **{condition: "False" if condition == "Degraded" else "True"})
     subject.controller.sync = fail
     assert (await subject.reconcile(1)).is_ready
     failed = await subject.reconcile(1)
