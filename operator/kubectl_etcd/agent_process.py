@@ -67,7 +67,7 @@ def read_output(
         errors.seek(0)
         text = errors.read()
     cause = str(KubectlError(text)) if text.strip() else "The connection was lost, or the process was killed."
-    raise CommandError(sentences("The store was read only in part.", cause))
+    raise CommandError(sentences("The data was read only in part.", cause))
 
 
 def local_environment(store_path: Path) -> tuple[dict[str, str], str]:

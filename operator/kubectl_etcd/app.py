@@ -37,7 +37,8 @@ _EPILOG = f"Global options: -n, {', '.join(GLOBAL_FLAGS)}."
 command = app.command(epilog=_EPILOG)
 
 Name = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdCluster.")]
-OptionalName = Annotated[str | None, Argument(metavar="NAME", help="Name of the EtcdCluster. Default: all.")]
+EitherName = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdCluster or UnmanagedEtcd.")]
+OptionalName = Annotated[str | None, Argument(metavar="NAME", help="Name of the cluster. Default: all.")]
 AllNamespaces = Annotated[bool, Option("--all-namespaces", "-A", help="List across all namespaces.")]
 Format = Annotated[Output | None, Option("--output", "-o", help="Print the result in this format.")]
 Wait = Annotated[bool, Option(help="Show the progress until the operation ends.")]
@@ -70,7 +71,7 @@ ClusterAndObjects = Annotated[
     list[str] | None,
     Argument(
         metavar="NAME [TYPE[/NAME]]...",
-        help="Name of the EtcdCluster, then objects or types. With --local or --from-file, omit the cluster.",
+        help="Name of the cluster, then objects or types. With --local or --from-file, omit the cluster.",
         show_default=False,
     ),
 ]
@@ -150,7 +151,7 @@ def _data_options(
 @app.callback()
 def configure(
     ctx: Context,
-    namespace: Annotated[str | None, Option("--namespace", "-n", help="Namespace of the EtcdCluster.")] = None,
+    namespace: Annotated[str | None, Option("--namespace", "-n", help="Namespace of the cluster.")] = None,
     context: Annotated[str | None, Option(help="The kubeconfig context to use.")] = None,
     kubeconfig: Annotated[str | None, Option(metavar="FILE", help="The kubeconfig file to use.")] = None,
     user: Annotated[str | None, Option("--as", help="User to impersonate.")] = None,
@@ -183,7 +184,7 @@ def status(
 @command
 def usage(
     ctx: Context,
-    name: Annotated[str | None, Argument(metavar="NAME", help="Name of the EtcdCluster.")] = None,
+    name: Annotated[str | None, Argument(metavar="NAME", help="Name of the cluster.")] = None,
     backup: Annotated[str | None, Option("--from", metavar="BACKUP", help="Measure this EtcdBackup.")] = None,
     file: Annotated[Path | None, Option("--from-file", metavar="FILE", help="Measure this snapshot file.")] = None,
     identity_secret: IdentitySecret = None,
@@ -226,7 +227,7 @@ def ctl(
 def snapshot(
     ctx: Context,
     name: Annotated[
-        str | None, Argument(metavar="NAME", help="Name of the EtcdCluster. With --local or --from-file, omit it.")
+        str | None, Argument(metavar="NAME", help="Name of the cluster. With --local or --from-file, omit it.")
     ] = None,
     file: Annotated[Path | None, Argument(metavar="FILE", help="File to write. It must not exist.")] = None,
     member: Annotated[str | None, Option(help="Member to read. Default: the one with the newest data.")] = None,
@@ -246,6 +247,8 @@ def snapshot(
 
     By default, the snapshot is of a running member, and no quorum is required. With --from, --at, --latest, --schedule
     or --store, it is built from the store.
+
+    A temporary pod reads the member of an UnmanagedEtcd, and --member takes a client URL.
     """
     from kubectl_etcd.commands.snapshot import save_from_file, save_from_member, save_from_store
 
@@ -253,7 +256,7 @@ def snapshot(
         file = Path(name)
         name = None
     if file is None:
-        raise BadParameter("Specify the name of the EtcdCluster, and the file to write.")
+        raise BadParameter("Specify the name of the cluster, and the file to write.")
     data = _data_options(
         schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
     )
@@ -370,7 +373,7 @@ def get(
 @command
 def backup(
     ctx: Context,
-    name: Name,
+    name: EitherName,
     backup_name: Annotated[str | None, Option("--name", help="Name of the EtcdBackup. Default: generated.")] = None,
     schedule: Annotated[
         str | None, Option(metavar="NAME", help="Use the store and encryption keys of this EtcdBackupSchedule.")
@@ -416,7 +419,7 @@ def backup(
 @command
 def accept(
     ctx: Context,
-    name: Name,
+    name: EitherName,
     schedule: Annotated[
         str | None, Option(metavar="NAME", help="Use the store of this EtcdBackupSchedule. Default: the cluster's.")
     ] = None,
@@ -623,7 +626,7 @@ def restore(
 @command
 def undelete(
     ctx: Context,
-    name: Name,
+    name: EitherName,
     objects: Annotated[
         list[str] | None,
         Argument(metavar="[TYPE/NAME]...", help="The deleted objects, such as namespace/shop.", show_default=False),
@@ -653,6 +656,8 @@ def undelete(
 
     By default, the objects are read from just before their deletion. Without continuous backup, they are read from the
     latest backup. If you select only by --resource or --prefix, also pass --from, --at or --latest.
+
+    An UnmanagedEtcd needs spec.allowUndelete.
     """
     from kubectl_etcd.commands.key_restore import restore_keys
     from kubectl_etcd.model.key_restores import key_selection

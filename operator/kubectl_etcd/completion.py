@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import pairwise
 from typing import Literal, get_args, get_origin, get_type_hints
 
@@ -117,4 +118,7 @@ def _look_up(kubectl: Kubectl, parameter: str, *, cluster: str) -> list[str]:
         objects = kubectl.items("pods", selector(labels))
     elif parameter in _RESOURCES:
         objects = kubectl.items(_RESOURCES[parameter])
+    if parameter in ("name", "words"):
+        with suppress(CommandError):
+            objects += kubectl.items(f"unmanagedetcds.{GROUP}")
     return [manifest["metadata"]["name"] for manifest in objects]

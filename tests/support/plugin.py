@@ -6,6 +6,8 @@ from typing import Any
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
+from etcd_operator.api.unmanaged import UnmanagedEtcd
+from etcd_operator.core.backup.restore_history import TimelineStart
 from etcd_operator.core.kube.names import SERVING_LABEL, TEMPLATE_HASH, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Pod
@@ -56,6 +58,42 @@ def lost_quorum_status(last_member: str = "NoLeader") -> Manifest:
 def cluster(spec: Manifest | None = None, **status: Any) -> EtcdCluster:
     metadata = {"name": "a", "namespace": "team", "generation": 1}
     return EtcdCluster.model_validate({"metadata": metadata, "spec": spec or {}, "status": healthy_status() | status})
+
+
+def unmanaged_status() -> Manifest:
+    members = [
+        {"name": "cp1", "url": "https://192.0.2.1:2379", "role": "Leader", "version": "3.6.4"},
+        {"name": "cp2", "url": "https://192.0.2.2:2379", "role": "Follower", "version": "3.6.4"},
+    ]
+    return {
+        "observedGeneration": 1,
+        "phase": "Ready",
+        "message": "etcd 3.6.4 can be backed up.",
+        "clusterID": "e1",
+        "version": "3.6.4",
+        "quorum": "2/2",
+        "members": members,
+        "dbSize": "1Gi",
+        "quota": "4Gi",
+        "helpers": {"image": "operator:2"},
+        "internal": {"timelines": [timeline_entry("e1")]},
+        "conditions": [condition("Ready", "AsExpected", status="True")],
+    }
+
+
+def timeline_entry(cluster_id: str) -> str:
+    return TimelineStart(timeline_id="f1", cluster_id=cluster_id, time=NOW - timedelta(days=9)).entry
+
+
+def unmanaged(spec: Manifest | None = None, **status: Any) -> UnmanagedEtcd:
+    """Build the healthy UnmanagedEtcd `host`."""
+    return UnmanagedEtcd.model_validate(
+        {
+            "metadata": {"name": "host", "namespace": "team", "generation": 1, "uid": "u-host"},
+            "spec": {"endpoints": ["https://192.0.2.1:2379", "https://192.0.2.2:2379"], **(spec or {})},
+            "status": unmanaged_status() | status,
+        }
+    )
 
 
 def backup(name: str, *, age: float = 1, labels: Manifest | None = None, of: str = "a", **status: Any) -> EtcdBackup:

@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 
-from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.cluster.status import HelpersStatus
 from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import Manifest
@@ -12,12 +11,12 @@ from kubectl_etcd.errors import CommandError
 
 
 def find_agent(kubectl: Kubectl) -> HelpersStatus:
-    """Return the image that an EtcdCluster in the namespace reports, or else that of the operator.
+    """Return the image that a cluster in the namespace reports, or else that of the operator.
 
     Raises:
         CommandError: Neither is readable, or the operator's pods disagree.
     """
-    for cluster in objects.list_all(kubectl, EtcdCluster):
+    for cluster in objects.list_clusters(kubectl):
         if cluster.status.helpers:
             return cluster.status.helpers
     containers = (container for pod in _operator_pods(kubectl) for container in pod["spec"]["containers"])

@@ -36,6 +36,8 @@ class KubectlError(CommandError):
         if match := re.match(r"Error from server \((\w+)\): ", message):
             self.reason = match[1]
             message = message[match.end() :]
+        if "have a resource type" in message:
+            self.reason = "NotFound"
         if 'have a resource type "etcdmigrations"' in message:
             message = "The CRD of EtcdMigration is not installed. Check --context, or upgrade the operator's CRDs."
         elif 'have a resource type "etcd' in message:

@@ -11,16 +11,25 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
+from etcd_operator.core.backup.unmanaged import cluster_view
 from etcd_operator.core.etcd.model import TLSIdentity
 from etcd_operator.core.kube.names import GROUP, MANAGER, Manifest, selector_labels
 from etcd_operator.core.kube.views import Pod, Secret
-from kubectl_etcd.cluster.kubectl import Kubectl, selector
+from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError, selector
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.members import has_client_tls, names_of
 
 Resource = (
-    EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdKeyRestore | EtcdMigration | ApiServerBinding
+    EtcdCluster
+    | UnmanagedEtcd
+    | EtcdBackup
+    | EtcdBackupSchedule
+    | EtcdRestore
+    | EtcdKeyRestore
+    | EtcdMigration
+    | ApiServerBinding
 )
 R = TypeVar("R", bound=Resource)
 
@@ -45,9 +54,20 @@ def parse(kind: type[R], manifest: Manifest) -> R:
 def get_manifest(kubectl: Kubectl, kind: type[R], name: str) -> Manifest:
     if found := kubectl.items(f"{resource_name(kind)}/{name}"):
         return found[0]
+    if kind is EtcdCluster and list_unmanaged(kubectl, name):
+        raise _refuse_unmanaged(name, kubectl.scope(kubectl.current_namespace()))
     raise CommandError(
         f"{kind.info.kind} {name} was not found in namespace {kubectl.current_namespace()}. "
         f"To search all namespaces, run: kubectl get {kind.info.plural} -A"
+    )
+
+
+def _refuse_unmanaged(name: str, scope: str) -> CommandError:
+    return CommandError(
+        f"This command needs an EtcdCluster, but {name} is an UnmanagedEtcd, which the operator does not run. "
+        "Maintain it with etcdctl, or with the tool that installed it. To restore it, create an EtcdCluster from its "
+        f"backups (spec.bootstrap.from), or save a file for etcdutl: kubectl etcd snapshot {name} {name}.db --latest "
+        f"{scope}"
     )
 
 
@@ -57,6 +77,47 @@ def get(kubectl: Kubectl, kind: type[R], name: str) -> R:
 
 def list_all(kubectl: Kubectl, kind: type[R], *, all_namespaces: bool = False) -> list[R]:
     return [parse(kind, raw) for raw in kubectl.items(resource_name(kind), all_namespaces=all_namespaces)]
+
+
+def list_unmanaged(kubectl: Kubectl, *names: str, all_namespaces: bool = False) -> list[UnmanagedEtcd]:
+    """Return the named objects, or all. There are none without the permission or the CRD."""
+    try:
+        found = kubectl.items(resource_name(UnmanagedEtcd), *names, all_namespaces=all_namespaces)
+    except KubectlError as error:
+        if error.reason not in ("Forbidden", "NotFound"):
+            raise
+        return []
+    return [parse(UnmanagedEtcd, raw) for raw in found]
+
+
+def find_etcd(kubectl: Kubectl, name: str) -> EtcdCluster | UnmanagedEtcd | None:
+    """Return the EtcdCluster with this name, or else the UnmanagedEtcd."""
+    if found := kubectl.items(f"{resource_name(EtcdCluster)}/{name}"):
+        return parse(EtcdCluster, found[0])
+    return next(iter(list_unmanaged(kubectl, name)), None)
+
+
+def get_etcd(kubectl: Kubectl, name: str) -> EtcdCluster | UnmanagedEtcd:
+    if etcd := find_etcd(kubectl, name):
+        return etcd
+    raise CommandError(
+        f"Cluster {name} was not found in namespace {kubectl.current_namespace()}. "
+        "To search all namespaces, run: kubectl etcd status -A"
+    )
+
+
+def as_cluster(etcd: EtcdCluster | UnmanagedEtcd) -> EtcdCluster:
+    return cluster_view(etcd) if isinstance(etcd, UnmanagedEtcd) else etcd
+
+
+def get_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
+    """Return the EtcdCluster, or else the view of the UnmanagedEtcd, which `get` refuses."""
+    return as_cluster(get_etcd(kubectl, name))
+
+
+def list_clusters(kubectl: Kubectl) -> list[EtcdCluster]:
+    """Return the EtcdClusters, and then the views of the UnmanagedEtcds."""
+    return [*list_all(kubectl, EtcdCluster), *map(cluster_view, list_unmanaged(kubectl))]
 
 
 def manifests_for(kubectl: Kubectl, kind: type[R], cluster: str) -> list[Manifest]:

@@ -1,6 +1,6 @@
 """Reads the objects that `kubectl etcd status` shows.
 
-Only the EtcdCluster must be readable. Other failed reads are recorded in `Overview.unreadable`. No Secret is read.
+Only the cluster must be readable. Other failed reads are recorded in `Overview.unreadable`. No Secret is read.
 """
 
 from collections.abc import Callable
@@ -16,6 +16,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.core.apiserver.overrides import clusters_of_binding
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.views import KubeObject, Workload
@@ -28,10 +29,30 @@ T = TypeVar("T")
 
 
 def read_overview(kubectl: Kubectl, name: str) -> Overview:
-    cluster = objects.get(kubectl, EtcdCluster, name)
+    etcd = objects.get_etcd(kubectl, name)
+    return _read_unmanaged(kubectl, etcd) if isinstance(etcd, UnmanagedEtcd) else _read_managed(kubectl, etcd)
+
+
+def _read_unmanaged(kubectl: Kubectl, etcd: UnmanagedEtcd) -> Overview:
+    cluster = objects.as_cluster(etcd)
+    related = _Related(kubectl, cluster)
+    unreadable: dict[str, str] = {}
+    return Overview(
+        cluster=cluster,
+        unmanaged=etcd,
+        now=datetime.now(UTC),
+        scope=kubectl.scope(etcd.metadata.namespace),
+        backups=_optional("backups", lambda: related.list_for_cluster(EtcdBackup), unreadable),
+        schedules=_optional("schedules", lambda: related.list_for_cluster(EtcdBackupSchedule), unreadable),
+        operators=_optional("operator health", lambda: _operators(kubectl), unreadable),
+        unreadable=unreadable,
+    )
+
+
+def _read_managed(kubectl: Kubectl, cluster: EtcdCluster) -> Overview:
     unreadable: dict[str, str] = {}
     with ThreadPoolExecutor() as pool:
-        pods = pool.submit(objects.member_pods, kubectl, name)
+        pods = pool.submit(objects.member_pods, kubectl, cluster.metadata.name)
         zones = pool.submit(_zones, kubectl, cluster)
         operators = pool.submit(_operators, kubectl)
         related = _Related(kubectl, cluster)
@@ -65,12 +86,16 @@ def read_overview(kubectl: Kubectl, name: str) -> Overview:
 
 def list_overviews(kubectl: Kubectl, *, all_namespaces: bool) -> list[Overview]:
     """Return an overview of each cluster, with the operator's Deployments but no pods, backups or other objects."""
-    clusters = objects.list_all(kubectl, EtcdCluster, all_namespaces=all_namespaces)
+    clusters: list[EtcdCluster | UnmanagedEtcd] = [
+        *objects.list_all(kubectl, EtcdCluster, all_namespaces=all_namespaces),
+        *objects.list_unmanaged(kubectl, all_namespaces=all_namespaces),
+    ]
     unreadable: dict[str, str] = {}
     operators = _optional("operator health", lambda: _operators(kubectl), unreadable)
     return [
         Overview(
-            cluster=cluster,
+            cluster=objects.as_cluster(cluster),
+            unmanaged=cluster if isinstance(cluster, UnmanagedEtcd) else None,
             now=datetime.now(UTC),
             scope=kubectl.scope(cluster.metadata.namespace),
             operators=operators,

@@ -8,6 +8,7 @@ from etcd_operator.api.backup import EtcdBackup, Verification
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.core.backup.etcd_access import reference_to
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd import terminal
@@ -31,10 +32,10 @@ def list_backups(kubectl: Kubectl, name: str | None, *, all_namespaces: bool, ou
     else:
         manifests = kubectl.items(objects.resource_name(EtcdBackup), all_namespaces=all_namespaces)
     schedules = [] if all_namespaces else _read_schedules(kubectl, name)
-    if name and not (manifests or schedules or kubectl.items(f"{objects.resource_name(EtcdCluster)}/{name}")):
+    if name and not (manifests or schedules or objects.find_etcd(kubectl, name)):
         # A misspelled name must not be reported as having no backups.
         raise CommandError(
-            f"EtcdCluster {name} was not found in namespace {kubectl.current_namespace()}, and has no EtcdBackup "
+            f"Cluster {name} was not found in namespace {kubectl.current_namespace()}, and has no EtcdBackup "
             f"there. {_STORE_HINT}"
         )
     manifests.sort(key=lambda raw: taken_at(objects.parse(EtcdBackup, raw)))
@@ -82,7 +83,7 @@ def create_backup(
     recipients: Sequence[str],
     identity_secret: str | None,
 ) -> None:
-    cluster = objects.get(kubectl, EtcdCluster, name)
+    cluster = objects.get_cluster(kubectl, name)
     if is_hibernated(cluster):  # Reject only a hibernated cluster. A paused cluster can be backed up.
         changes.check_active(kubectl, cluster)
     inherited = None
@@ -97,15 +98,18 @@ def create_backup(
     spec: Manifest = {"store": store, "verify": verify}
     if encryption := choose_encryption(inherited, recipients, identity_secret, verify):
         spec["encryption"] = encryption
-    manifest = request_manifest("EtcdBackup", backup_name, name, spec)
+    manifest = request_manifest("EtcdBackup", backup_name, cluster, spec)
     result = changes.create(kubectl, manifest, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdBackup, result, options, verb="created", check=progress.backup_progress)
 
 
 def accept_data(kubectl: Kubectl, name: str, options: ChangeOptions, *, schedule: str | None) -> None:
-    cluster = changes.get_active_cluster(kubectl, name)
+    cluster = objects.get_cluster(kubectl, name)
+    changes.check_active(kubectl, cluster)
     if not cluster.status.is_available:
-        raise CommandError(f"EtcdCluster {name} is not available, so its data cannot be accepted. Repair it first.")
+        raise CommandError(
+            f"{reference_to(cluster)} is not available, so its data cannot be accepted. Repair it first."
+        )
     template = _find_template(kubectl, name, schedule)
     changes.confirm(kubectl, cluster, consequences.of_acceptance(cluster, template), options)
     spec = {
@@ -114,7 +118,7 @@ def accept_data(kubectl: Kubectl, name: str, options: ChangeOptions, *, schedule
         "encryption": choose_encryption(template.spec.encryption, (), None, "Checksum"),
         "helpers": as_json(template.spec.helpers),
     }
-    manifest = request_manifest("EtcdBackup", None, name, spec)
+    manifest = request_manifest("EtcdBackup", None, cluster, spec)
     result = changes.create(kubectl, manifest, dry_run=options.dry_run)
     changes.finish(kubectl, EtcdBackup, result, options, verb="created", check=progress.backup_progress)
 
@@ -135,11 +139,11 @@ def get_completed_backup(kubectl: Kubectl, name: str) -> EtcdBackup:
     return backup
 
 
-def request_manifest(kind: str, name: str | None, cluster: str, spec: Manifest) -> Manifest:
+def request_manifest(kind: str, name: str | None, cluster: EtcdCluster, spec: Manifest) -> Manifest:
     """Return an object that refers to the cluster. Its name is generated if `name` is None."""
     return {
         "apiVersion": API_VERSION,
         "kind": kind,
-        "metadata": {"name": name or generated_name(cluster, datetime.now(UTC))},
-        "spec": {"clusterRef": {"name": cluster}, **spec},
+        "metadata": {"name": name or generated_name(cluster.metadata.name, datetime.now(UTC))},
+        "spec": {"clusterRef": reference_to(cluster).model_dump(exclude_defaults=True), **spec},
     }

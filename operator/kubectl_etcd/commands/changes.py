@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.core.backup.etcd_access import reference_to
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
@@ -23,7 +24,7 @@ _USER_METADATA = ("name", "namespace", "labels", "annotations")
 
 
 def get_active_cluster(kubectl: Kubectl, name: str) -> EtcdCluster:
-    """Read a cluster. Raises `CommandError` if it is paused or hibernated."""
+    """Read an EtcdCluster. Raises `CommandError` if it is paused or hibernated."""
     cluster = objects.get(kubectl, EtcdCluster, name)
     check_active(kubectl, cluster)
     return cluster
@@ -42,7 +43,8 @@ def check_active(kubectl: Kubectl, cluster: EtcdCluster) -> None:
 
 def describe(kubectl: Kubectl, subject: Resource, consequences: Sequence[str]) -> None:
     """Show the object that a command changes, and the consequences."""
-    heading = f"{subject.info.kind} {subject.metadata.name} in namespace {subject.metadata.namespace}"
+    kind = reference_to(subject).kind if isinstance(subject, EtcdCluster) else subject.info.kind
+    heading = f"{kind} {subject.metadata.name} in namespace {subject.metadata.namespace}"
     context = kubectl.current_context()
     terminal.note(f"{heading} (context {context}):" if context else f"{heading}:")
     for consequence in consequences:
@@ -55,9 +57,11 @@ def confirm(kubectl: Kubectl, cluster: EtcdCluster, consequences: Sequence[str],
     if not options.yes and not options.dry_run:
         terminal.confirm(cluster.metadata.name)
         # kubectl rereads the kubeconfig for each request, so the current context may have changed during the prompt.
-        if get_active_cluster(kubectl, cluster.metadata.name).metadata.uid != cluster.metadata.uid:
+        current = objects.get_cluster(kubectl, cluster.metadata.name)
+        check_active(kubectl, current)
+        if current.metadata.uid != cluster.metadata.uid:
             raise CommandError(
-                "Nothing was changed, because the name now refers to another EtcdCluster. "
+                "Nothing was changed, because the name now refers to another cluster. "
                 "Check the current context and namespace, then run the command again."
             )
 

@@ -1,10 +1,13 @@
 """`kubectl etcd undelete` and `restore --prefix`. The EtcdKeyRestore is deleted unless its preview is confirmed."""
 
+import shlex
 from contextlib import ExitStack
 from datetime import UTC, datetime
 
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore, KeyRestoreMode
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER
+from etcd_operator.core.backup.unmanaged import unmanaged_spec
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.undelete.request import preview_pod_name
 from kubectl_etcd import terminal
@@ -24,6 +27,8 @@ from kubectl_etcd.model.key_restores import (
     preview_view,
 )
 
+_ALLOW_UNDELETE_PATCH = shlex.quote('{"spec":{"allowUndelete":true}}')
+
 
 def restore_keys(
     kubectl: Kubectl,
@@ -37,12 +42,12 @@ def restore_keys(
     expires_after: str | None,
 ) -> None:
     """Preview the restore of `keys`, which is the value of spec.keys, and run it if the user agrees."""
-    cluster = changes.get_active_cluster(kubectl, name)
+    cluster = _get_writable_cluster(kubectl, name, mode)
     replaced_prefix = keys["prefix"] if mode == "Replace" else None
     # The EtcdKeyRestore has a preview of its own, which shows the point.
     choice = choose_source(kubectl, cluster, data, preview=False, replaced_prefix=replaced_prefix)
     spec = choice.spec | {"keys": keys, "mode": mode, **expiry_fields(expires_after)}
-    created = changes.create(kubectl, request_manifest("EtcdKeyRestore", restore_name, name, spec), dry_run=False)
+    created = changes.create(kubectl, request_manifest("EtcdKeyRestore", restore_name, cluster, spec), dry_run=False)
     with ExitStack() as cleanup:
         cleanup.callback(delete_temporary, kubectl, "EtcdKeyRestore", created["metadata"]["name"])
         manifest = changes.wait(
@@ -76,6 +81,19 @@ def restore_keys(
         ):
             if names:
                 terminal.note("\n  ".join((title, *names)))
+
+
+def _get_writable_cluster(kubectl: Kubectl, name: str, mode: KeyRestoreMode) -> EtcdCluster:
+    if mode == "Replace":
+        return changes.get_active_cluster(kubectl, name)
+    cluster = objects.get_cluster(kubectl, name)
+    changes.check_active(kubectl, cluster)
+    if (unmanaged := unmanaged_spec(cluster)) and not unmanaged.allow_undelete:
+        raise CommandError(
+            f"UnmanagedEtcd {name} does not allow writes. To allow undelete, run: kubectl patch unmanagedetcd {name} "
+            f"{kubectl.scope(cluster.metadata.namespace)} --type=merge --patch={_ALLOW_UNDELETE_PATCH}"
+        )
+    return cluster
 
 
 def _read_log(kubectl: Kubectl, restore: EtcdKeyRestore) -> str:

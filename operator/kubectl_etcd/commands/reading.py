@@ -3,13 +3,14 @@
 import secrets
 import sys
 import tempfile
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
 
 from pydantic import TypeAdapter
 
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.backup.scratch_etcd import SCRATCH_FOLDER
 from etcd_operator.core.backup.store_pod import STORE_CONTAINER
 from etcd_operator.core.catalog.selection import Query
@@ -34,7 +35,7 @@ from kubectl_etcd.commands.store import read_inventory, read_place
 from kubectl_etcd.commands.temporary import start_pod
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import ReadOptions, command_without_point
-from kubectl_etcd.model.keyspace_pods import known_prefixes, reader_pod
+from kubectl_etcd.model.keyspace_pods import known_prefixes, member_pod, reader_pod
 from kubectl_etcd.model.sources import default_place
 
 _ACTIVITIES = {
@@ -68,18 +69,32 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
         else:
             lines = _run_locally(cleanup, options, task)
         try:
-            for line in lines:
-                message = parse_message(line)
-                if isinstance(message, ProgressUpdate):
-                    show(_describe_progress(message))
-                elif message:
-                    show("")
-                    yield message
+            yield from _parse_messages(lines, show)
         except AgentFailedError as error:
             if error.code != ErrorCode.DECRYPTION_KEY_MISSING:
                 raise
             holder = "--identity-secret with a Secret" if options.cluster else "--identity-file with a file"
             raise CommandError(sentences(str(error), f"Pass {holder} that has the age private key.")) from None
+
+
+def read_member(kubectl: Kubectl, cluster: EtcdCluster) -> Generator[Message, None, None]:
+    """Like `read_messages`, for a snapshot of a running member."""
+    pod = member_pod(_pod_name(), cluster, cluster.status.helpers or find_agent(kubectl), is_reader=True)
+    with ExitStack() as cleanup:
+        show = cleanup.enter_context(terminal.activity_line())
+        show("Starting a temporary pod")
+        start_pod(cleanup, kubectl, pod, None, outcome="No snapshot was saved", advice="")
+        yield from _parse_messages(_execute_reader(cleanup, kubectl, pod["metadata"]["name"]), show)
+
+
+def _parse_messages(lines: Iterator[bytes], show: Callable[[str], None]) -> Iterator[Message]:
+    for line in lines:
+        message = parse_message(line)
+        if isinstance(message, ProgressUpdate):
+            show(_describe_progress(message))
+        elif message:
+            show("")
+            yield message
 
 
 def _describe_progress(update: ProgressUpdate) -> str:
@@ -99,7 +114,7 @@ def _run_locally(cleanup: ExitStack, options: ReadOptions, task: ReadTask) -> It
 
 
 def _run_in_pod(cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Iterator[bytes]:
-    """The EtcdCluster need not exist any more."""
+    """The cluster need not exist any more."""
     assert options.cluster is not None
     data, inventory = options.data, read_inventory(kubectl)
     cluster = next((item for item in inventory.clusters if item.metadata.name == options.cluster), None)
@@ -110,9 +125,17 @@ def _run_in_pod(cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task
     default_identity = place.encryption.identity_ref if place.encryption else None
     identity_secret = data.identity_secret or (default_identity.name if default_identity else None)
     agent = (cluster.status.helpers if cluster else None) or find_agent(kubectl)
-    name = f"etcd-read-{secrets.token_hex(3)}"
+    name = _pod_name()
     pod, policy = reader_pod(name, place.store, task, cluster, agent, identity_secret)
     start_pod(cleanup, kubectl, pod, policy, outcome="The store was not read", advice=_POD_ADVICE)
+    return _execute_reader(cleanup, kubectl, name)
+
+
+def _pod_name() -> str:
+    return f"etcd-read-{secrets.token_hex(3)}"
+
+
+def _execute_reader(cleanup: ExitStack, kubectl: Kubectl, pod: str) -> Iterator[bytes]:
     arguments = [*AGENT_COMMAND, "read", SCRATCH_FOLDER, NO_RESULT_FILE]
-    command = kubectl.command("exec", name, f"--container={STORE_CONTAINER}", "--", *arguments)
+    command = kubectl.command("exec", pod, f"--container={STORE_CONTAINER}", "--", *arguments)
     return cleanup.enter_context(closing(read_output(command, stall_seconds=kubectl.timeout)))

@@ -44,7 +44,9 @@ def restore_data(
     effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     spec = {**choice.spec, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
-    result = changes.create(kubectl, request_manifest("EtcdRestore", restore_name, name, spec), dry_run=options.dry_run)
+    result = changes.create(
+        kubectl, request_manifest("EtcdRestore", restore_name, cluster, spec), dry_run=options.dry_run
+    )
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 
@@ -127,7 +129,7 @@ def roll_back(
     effects = consequences.of_rollback(last_name, completed_at, datetime.now(UTC), safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     spec = {"from": {"beforeRestore": last_name}, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
-    result = changes.create(kubectl, request_manifest("EtcdRestore", None, name, spec), dry_run=options.dry_run)
+    result = changes.create(kubectl, request_manifest("EtcdRestore", None, cluster, spec), dry_run=options.dry_run)
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 

@@ -14,19 +14,20 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.units import Quantity
 from etcd_operator.clients.etcd.snapshot import Block, snapshot
 from etcd_operator.core.backup.revision_bump import revision_bump
+from etcd_operator.core.backup.unmanaged import unmanaged_spec
 from etcd_operator.core.etcd.fence import is_fence
-from etcd_operator.core.history.protocol import FileBlock, Position, ReadTask
+from etcd_operator.core.history.protocol import FileBlock, MemberState, Position, ReadTask
 from etcd_operator.core.problem import sentences
 from etcd_operator.core.snapshot.database import read_contents
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.cluster.members import connect, member_reports
-from kubectl_etcd.commands.reading import read_messages
+from kubectl_etcd.commands.reading import read_member, read_messages
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import open_database, private_file
 from kubectl_etcd.model.arguments import ReadOptions
-from kubectl_etcd.model.members import corrupt_member_ids, newest_member
+from kubectl_etcd.model.members import corrupt_member_ids, newest_member, with_only_endpoint
 from kubectl_etcd.model.past.listing import describe_position
 
 _COPY_BYTES = 2**20
@@ -43,7 +44,7 @@ def save_from_store(kubectl: Kubectl, options: ReadOptions, path: Path) -> None:
                 file.write(message.data)
         size = Quantity.from_bytes(file.tell())
     assert isinstance(message, Position)
-    print(f"Saved {path} ({size}) from {describe_position(message, datetime.now(UTC))}")
+    print(f"Saved {path} ({size}). {describe_position(message, datetime.now(UTC))}")
     _print_restore_command(path, message.revision, message.highest_revision)
 
 
@@ -73,43 +74,83 @@ def _print_restore_command(path: Path, revision: int, highest_revision: int = 0)
 
 def save_from_member(kubectl: Kubectl, name: str, path: Path, *, member: str | None) -> None:
     with private_file(path) as file:
-        cluster = objects.get(kubectl, EtcdCluster, name)
-        try:
-            reports = member_reports(kubectl, cluster, member)
-        except CommandError as error:
-            raise CommandError(sentences(str(error), _NO_QUORUM_HINT if cluster.status.quorum_lost else "")) from None
-        source = newest_member(reports)
-        if not reports[source].leader_id:
-            terminal.note(f"Warning: Member {source} has no leader. The snapshot may lack the latest writes.")
-        if corrupt_member_ids(reports):
-            terminal.note("Warning: The cluster has a CORRUPT alarm. The snapshot may contain incorrect data.")
-        if any(map(is_fence, reports[source].alarms)):
-            terminal.note(
-                "Warning: A migration has raised a CORRUPT alarm to block writes, and the snapshot includes it. "
-                "If you restore the file with etcdutl, run etcdctl alarm disarm on the restored cluster."
-            )
-        with connect(kubectl, source, objects.client_identity(kubectl, cluster)) as endpoint:
-            asyncio.run(download(snapshot(endpoint), file, stall_seconds=kubectl.timeout))
+        cluster = objects.get_cluster(kubectl, name)
+        save = _save_through_pod if unmanaged_spec(cluster) else _save_through_port_forward
+        source, revision = save(kubectl, cluster, member, file)
         size = Quantity.from_bytes(file.tell())
-    print(f"Saved {path} ({size}) from member {source} at revision {reports[source].revision}. The checksum is valid.")
-    _print_restore_command(path, reports[source].revision)
+    print(f"Saved {path} ({size}) from member {source} at revision {revision}. The checksum is valid.")
+    _print_restore_command(path, revision)
+
+
+def _save_through_port_forward(
+    kubectl: Kubectl, cluster: EtcdCluster, member: str | None, file: BinaryIO
+) -> tuple[str, int]:
+    """Return the member that was read, and its revision."""
+    try:
+        reports = member_reports(kubectl, cluster, member)
+    except CommandError as error:
+        raise CommandError(sentences(str(error), _NO_QUORUM_HINT if cluster.status.quorum_lost else "")) from None
+    source = newest_member(reports)
+    _warn_about_member(source, has_leader=bool(reports[source].leader_id), is_corrupt=bool(corrupt_member_ids(reports)))
+    if any(map(is_fence, reports[source].alarms)):
+        terminal.note(
+            "Warning: A migration has raised a CORRUPT alarm to block writes, and the snapshot includes it. "
+            "If you restore the file with etcdutl, run etcdctl alarm disarm on the restored cluster."
+        )
+    with connect(kubectl, source, objects.client_identity(kubectl, cluster)) as endpoint:
+        asyncio.run(download(snapshot(endpoint), file, stall_seconds=kubectl.timeout))
+    return source, reports[source].revision
+
+
+def _save_through_pod(kubectl: Kubectl, cluster: EtcdCluster, url: str | None, file: BinaryIO) -> tuple[str, int]:
+    """The members of an UnmanagedEtcd have no pods whose ports could be forwarded."""
+    checksum = _Checksum()
+    with closing(read_member(kubectl, with_only_endpoint(cluster, url) if url else cluster)) as messages:
+        for message in messages:
+            if isinstance(message, FileBlock):
+                file.write(message.data)
+                checksum.add(message.data)
+    checksum.verify()
+    assert isinstance(message, MemberState)
+    _warn_about_member(message.name, has_leader=message.has_leader, is_corrupt=message.is_corrupt)
+    return message.name, message.revision
+
+
+def _warn_about_member(name: str, *, has_leader: bool, is_corrupt: bool) -> None:
+    if not has_leader:
+        terminal.note(f"Warning: Member {name} has no leader. The snapshot may lack the latest writes.")
+    if is_corrupt:
+        terminal.note("Warning: The cluster has a CORRUPT alarm. The snapshot may contain incorrect data.")
+
+
+class _Checksum:
+    """Verifies the SHA-256 digest that etcd appends to a snapshot."""
+
+    def __init__(self) -> None:
+        self._digest = hashlib.sha256()
+        self._trailer = b""
+
+    def add(self, data: bytes) -> None:
+        unhashed = self._trailer + data
+        self._digest.update(unhashed[: -self._digest.digest_size])
+        self._trailer = unhashed[-self._digest.digest_size :]
+
+    def verify(self) -> None:
+        if self._digest.digest() != self._trailer:
+            raise CommandError("The snapshot does not match its checksum and was discarded. Run the command again.")
 
 
 async def download(blocks: AsyncGenerator[Block, None], file: BinaryIO, *, stall_seconds: float) -> None:
-    """Write a snapshot, and verify the SHA-256 digest that etcd appends to it. Raises `CommandError`."""
-    digest = hashlib.sha256()
-    trailer = b""
+    """Write a snapshot, and verify its checksum. Raises `CommandError`."""
+    checksum = _Checksum()
     with terminal.progress_bar() as update:
         async with aclosing(blocks):
             while block := await _next_block(blocks, stall_seconds):
                 data, remaining_bytes = block
                 file.write(data)
-                unhashed = trailer + data
-                digest.update(unhashed[: -digest.digest_size])
-                trailer = unhashed[-digest.digest_size :]
+                checksum.add(data)
                 update(file.tell(), file.tell() + remaining_bytes)
-    if digest.digest() != trailer:
-        raise CommandError("The snapshot does not match its checksum and was discarded. Run the command again.")
+    checksum.verify()
 
 
 async def _next_block(blocks: AsyncGenerator[Block, None], stall_seconds: float) -> Block | None:

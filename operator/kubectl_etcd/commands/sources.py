@@ -99,7 +99,7 @@ def choose_source(
     if compares_stores and not later:
         notes += describe_unread_stores(inventory, place, query.cluster, kubectl.scope(inventory.namespace))
     if point is None and query.cluster.key != f"{inventory.namespace}/{name}":
-        notes.append(f"Warning: The schedule belongs to another EtcdCluster, {query.cluster.key}.")
+        notes.append(f"Warning: The schedule belongs to another cluster, {query.cluster.key}.")
     decryption = choose_point_decryption(place, point, flags.identity_secret)
     return Choice(source=source, decryption=decryption, data=point, notes=tuple(notes))
 

@@ -47,9 +47,9 @@ def _read_all(kubectl: Kubectl, *, all_namespaces: bool) -> _Frame:
     if overviews:
         text = terminal.render(list_view(overviews, all_namespaces=all_namespaces))
     elif all_namespaces:
-        text = "No EtcdClusters were found."
+        text = "No clusters were found."
     else:
-        text = f"No EtcdClusters were found in namespace {kubectl.current_namespace()}. Pass -A to search all."
+        text = f"No clusters were found in namespace {kubectl.current_namespace()}. Pass -A to search all."
     return _Frame(text, {"items": [as_list_item(overview) for overview in overviews]})
 
 

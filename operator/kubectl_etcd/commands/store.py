@@ -16,9 +16,10 @@ from etcd_operator.api.schedule import EtcdBackupSchedule
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_url
 from etcd_operator.core.backup.store_pod import StoreTask
+from etcd_operator.core.backup.unmanaged import unmanaged_spec
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.log import parse_log
-from etcd_operator.core.catalog.selection import Query
+from etcd_operator.core.catalog.selection import Query, snapshot_command
 from etcd_operator.core.helper.pod import with_pull_secrets
 from etcd_operator.core.helper.settings import helper_settings
 from etcd_operator.core.kube.conditions import as_json
@@ -51,7 +52,7 @@ _DEADLINE_SECONDS, _VERIFY_DEADLINE_SECONDS = 1800, 24 * 3600
 def read_inventory(kubectl: Kubectl) -> Inventory:
     return Inventory(
         namespace=kubectl.current_namespace(),
-        clusters=objects.list_all(kubectl, EtcdCluster),
+        clusters=objects.list_clusters(kubectl),
         schedules=objects.list_all(kubectl, EtcdBackupSchedule),
         backups=objects.list_all(kubectl, EtcdBackup),
     )
@@ -70,7 +71,7 @@ def list_stored_backups(
     """Print the backups in a store. Raises `CommandError` if `verify` is set and a file cannot be restored.
 
     Args:
-        name: The EtcdCluster whose settings for helper pods apply. The default is that of the schedule, if it exists.
+        name: The cluster whose settings for helper pods apply. The default is that of the schedule, if it exists.
     """
     cluster = _find_cluster(kubectl, name, place)
     agent = HelpersStatus(image=image) if image else find_agent(kubectl)
@@ -132,18 +133,18 @@ def delete_stored_backups(
 
 def _find_cluster(kubectl: Kubectl, name: str | None, place: Place) -> EtcdCluster | None:
     if name:
-        return objects.get(kubectl, EtcdCluster, name)
+        return objects.get_cluster(kubectl, name)
     if place.schedule is None:
         return None
-    found = kubectl.items(f"{objects.resource_name(EtcdCluster)}/{place.schedule.spec.cluster_ref.name}")
-    return objects.parse(EtcdCluster, found[0]) if found else None
+    etcd = objects.find_etcd(kubectl, place.schedule.spec.cluster_ref.name)
+    return objects.as_cluster(etcd) if etcd else None
 
 
 def _latest_query(kubectl: Kubectl, place: Place, cluster: EtcdCluster | None) -> Query:
-    if not (cluster or place.schedule):
-        return Query()
-    name = cluster.metadata.name if cluster else None
-    command = restore_command(kubectl.scope(kubectl.current_namespace()), name) if name else ""
+    if cluster is None:
+        return read_inventory(kubectl).query(place, None, command="") if place.schedule else Query()
+    name, scope = cluster.metadata.name, kubectl.scope(cluster.metadata.namespace)
+    command = snapshot_command(scope, name) if unmanaged_spec(cluster) else restore_command(scope, name)
     return read_inventory(kubectl).query(place, name, command)
 
 

@@ -77,7 +77,7 @@ def restore_file(
     spec: Manifest = {"from": source, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
     if identity_secret:
         spec["decryption"] = {"identityRef": {"name": identity_secret}}
-    manifest = request_manifest("EtcdRestore", restore_name, name, spec)
+    manifest = request_manifest("EtcdRestore", restore_name, cluster, spec)
     # Validate the EtcdRestore with a dry run, so that an invalid request fails before the upload.
     result = changes.create(kubectl, manifest, dry_run=True)
     claim = upload_claim(

@@ -6,6 +6,8 @@ from pathlib import Path
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.units import Quantity
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, measure_usage
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd import terminal
@@ -37,17 +39,22 @@ def show_usage(
     output: Output | None,
 ) -> None:
     """Print the usage of a file, of a backup, or else of the cluster. The cluster provides the quota in each case."""
-    cluster = objects.get(kubectl, EtcdCluster, name) if name else None
+    etcd = objects.get_etcd(kubectl, name) if name else None
+    cluster = objects.as_cluster(etcd) if etcd else None
+    kind = etcd.kind if etcd else "EtcdCluster"
     if file:
         title, usage = str(file), _measure_file(file, known_prefixes(cluster))
     elif backup_name:
         backup = get_completed_backup(kubectl, backup_name)
+        kind = backup.spec.cluster_ref.kind if etcd is None else kind
         title, usage = f"EtcdBackup {backup_name}", _measure_backup(kubectl, backup, cluster, identity_secret)
     else:
         assert cluster is not None
         title, usage = _measure_member(kubectl, cluster)
     quota_bytes = cluster.spec.options.quota_backend_bytes.bytes if cluster else None
-    remedies = choose_remedies(usage, name or "NAME", quota_bytes)
+    if quota_bytes and isinstance(etcd, UnmanagedEtcd) and etcd.status.quota is None:
+        terminal.note(f"Warning: etcd has not reported its quota. Assuming {Quantity.from_bytes(quota_bytes)}.")
+    remedies = choose_remedies(usage, name or "NAME", quota_bytes, kind)
     if file or backup_name:  # The revision and the keys may not be those of the running cluster.
         remedies = [Remedy(remedy.text) for remedy in remedies]
     if output:

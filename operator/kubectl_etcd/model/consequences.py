@@ -108,7 +108,7 @@ def _of_unknown_point(source: Source, now: datetime) -> list[str]:
 
 def _origin_warning(cluster: EtcdCluster, origin: str, cluster_id: str | None) -> list[str]:
     if origin != f"{cluster.metadata.namespace}/{cluster.metadata.name}":
-        return [f"Warning: The backup is from another EtcdCluster, {origin}."]
+        return [f"Warning: The backup is from another cluster, {origin}."]
     if cluster.status.bootstrap and cluster_id not in cluster_lineage(cluster.status):
         return [
             "Warning: The backup is unrelated to the current data. That is expected if the EtcdCluster was recreated."

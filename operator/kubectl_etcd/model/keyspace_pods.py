@@ -30,11 +30,15 @@ def known_prefixes(cluster: EtcdCluster | None) -> tuple[str, ...]:
     return tuple(owner.prefix for owner in (cluster.status.key_prefixes if cluster else None) or ())
 
 
-def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus) -> Manifest:
-    """Build the pod that measures a member's database. Raises `CommandError` if the cluster has no member yet."""
+def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus, *, is_reader: bool = False) -> Manifest:
+    """Build the pod that measures a member's database. Raises `CommandError` if the cluster has no member yet.
+
+    Args:
+        is_reader: The pod is idle instead, and the agent's `read` command prints the snapshot.
+    """
     etcd = etcd_access(cluster.metadata.name, cluster.spec, cluster.status)
     if not (cluster.status.bootstrap and etcd.members):
-        raise CommandError(f"{etcd.kind} {etcd.name} has no running member. Pass --from or --from-file.")
+        raise CommandError(f"{etcd.kind} {etcd.name} has no known member yet. Check its status, or pass --from.")
     task = UsageTask(
         endpoints=etcd.members,
         cluster_id=cluster.status.bootstrap.cluster_id,
@@ -43,7 +47,13 @@ def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus) -> Manifes
         prefixes=known_prefixes(cluster),
     )
     access = etcd.add_to(StoreAccess(env=()))
-    access, container = keyspace_container(access, agent.image, "usage", _encode(task))
+    if is_reader:
+        access, container = keyspace_container(
+            access, agent.image, "read", _encode(ReadTask(view="snapshot", members=task))
+        )
+        container["command"] = list(IDLE_COMMAND)
+    else:
+        access, container = keyspace_container(access, agent.image, "usage", _encode(task))
     spec = {
         "activeDeadlineSeconds": _DEADLINE_SECONDS,
         "terminationGracePeriodSeconds": 1,

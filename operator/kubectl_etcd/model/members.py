@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.cluster.status import Endpoints
 from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.etcd.model import AlarmKind, MemberReport, hex_id
 from etcd_operator.core.helper.pod import with_probes
@@ -79,6 +80,14 @@ def advised_recovery(cluster: EtcdCluster) -> str | None:
         f"etcd recover-quorum {name} --member {member.name} --accept-data-loss" for member in cluster.status.members
     )
     return next((command for command in commands if command in message), None)
+
+
+def with_only_endpoint(view: EtcdCluster, url: str) -> EtcdCluster:
+    """Limit the view of an UnmanagedEtcd to one member. Raises `CommandError` if `url` is not one of its endpoints."""
+    urls = view.status.endpoints.members if view.status.endpoints else ()
+    if url not in urls:
+        raise CommandError(f"For an UnmanagedEtcd, --member takes one of its client URLs: {', '.join(urls)}")
+    return view.model_copy(update={"status": view.status.model_copy(update={"endpoints": Endpoints(members=(url,))})})
 
 
 def cluster_of_member(member: str) -> str:

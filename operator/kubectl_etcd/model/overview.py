@@ -13,6 +13,7 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.core.kube.conditions import STALE_REASONS, as_json, find_condition
 from etcd_operator.core.kube.names import APPROVE_ROLLOUT, MANAGER, SKIP_ROLLOUT, Manifest
 from etcd_operator.core.kube.views import Pod, Workload
@@ -38,6 +39,8 @@ class Overview:
     """A cluster and its related objects. A field is None if it could not be read, and `unreadable` has the cause."""
 
     cluster: EtcdCluster
+    #: If it is set, `cluster` is its view.
+    unmanaged: UnmanagedEtcd | None = None
     now: datetime
     #: The flags to append to suggested commands.
     scope: str
@@ -53,6 +56,10 @@ class Overview:
     #: All clusters in the namespace. An API server with overrides has its etcd user in several of them.
     neighbors: Sequence[EtcdCluster] | None = None
     unreadable: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def etcd(self) -> EtcdCluster | UnmanagedEtcd:
+        return self.unmanaged or self.cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +77,9 @@ def stale_reasons(overview: Overview) -> list[str]:
     reasons = []
     if overview.operators is not None and not any(item.status.get("readyReplicas") for item in overview.operators):
         reasons.append("No operator pod is ready.")
-    if any(condition.reason in STALE_REASONS for condition in cluster.status.conditions):
+    if any(condition.reason in STALE_REASONS for condition in overview.etcd.status.conditions):
         reasons.append("The operator cannot reconcile the cluster.")
-    if cluster.status.observed_generation != cluster.metadata.generation:
+    if overview.etcd.status.observed_generation != cluster.metadata.generation:
         reasons.append("The operator has not processed the current spec.")
     if overview.pods is not None and cluster.status.phase in ("Ready", "Terminating", "Degraded", "Paused", "Blocked"):
         ready = {pod.name for pod in overview.pods if pod.is_ready}
@@ -86,6 +93,8 @@ def alarms(overview: Overview) -> list[str] | None:
 
     The conditions do not report NOSPACE while CORRUPT is active.
     """
+    if etcd := overview.unmanaged:
+        return list(etcd.status.alarms) if etcd.status.members else None
     cluster = overview.cluster
     reasons = {condition.reason for condition in cluster.status.conditions}
     if active := [alarm for reason, alarm in _ALARMS.items() if reason in reasons]:
@@ -125,12 +134,32 @@ def active_restores(overview: Overview) -> list[EtcdRestore]:
 
 def next_steps(overview: Overview) -> list[NextStep]:
     """Return the commands to run next. Commands that only read come before commands that can lose data."""
+    steps = []
+    if stale_reasons(overview):
+        steps.append(("Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"))
+    steps += _unmanaged_steps(overview, overview.unmanaged) if overview.unmanaged else _managed_steps(overview)
+    if backup := failed_backup(overview):
+        steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
+    return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
+
+
+def _unmanaged_steps(overview: Overview, etcd: UnmanagedEtcd) -> Iterator[tuple[str, str]]:
+    name, status = etcd.metadata.name, etcd.status
+    if status.phase != "Ready":
+        yield "Read the conditions and events", f"describe unmanagedetcd {name}"
+    if "NOSPACE" in status.alarms:
+        yield "Find what takes the space", f"etcd usage {name}"
+    if overview.schedules == [] and overview.cluster.status.is_available:
+        yield "Until an EtcdBackupSchedule exists, save a snapshot", f"etcd snapshot {name} {name}.db"
+    if overview.schedules and status.phase == "Unavailable":
+        yield "Only if the data is lost, save the latest point for etcdutl", f"etcd snapshot {name} {name}.db --latest"
+
+
+def _managed_steps(overview: Overview) -> list[tuple[str, str]]:
     cluster = overview.cluster
     name = cluster.metadata.name
     reasons = {condition.reason for condition in cluster.status.conditions}
     steps = []
-    if stale_reasons(overview):
-        steps.append(("Check the operator", f"get pods -A -l app.kubernetes.io/name={MANAGER}"))
     if cluster.spec.paused:
         steps.append(("Let the operator make changes again", f"etcd resume {name}"))
     if is_hibernated(cluster):
@@ -153,16 +182,14 @@ def next_steps(overview: Overview) -> list[NextStep]:
         steps.append(("List the bindings that the deletion waits for", "get apiserverbindings -A"))
     if Reason.DOWNGRADE_REJECTED in reasons:
         steps.append(("Keep the running version", f"etcd downgrade {name} --cancel"))
-    if not steps and cluster.status.phase != "Ready":
+    if not (steps or stale_reasons(overview)) and cluster.status.phase != "Ready":
         steps.append(("Read the conditions and events", f"describe etcdcluster {name}"))
     steps += _rollout_steps(cluster, reasons)
     if Reason.ROOT_CERTIFICATE_SHARED in reasons:
         steps.append(("Replace the client CA", _client_rotation_command(cluster)))
     elif find_condition(cluster.status.conditions, "SpecWarning"):
         steps.append(("Review the settings in the warning", f"edit etcdcluster {name}"))
-    if backup := failed_backup(overview):
-        steps.append(("Inspect the failed backup", f"describe etcdbackup {backup.metadata.name}"))
-    return [NextStep(purpose, _scoped(command, overview.scope)) for purpose, command in steps]
+    return steps
 
 
 def _blocked_bootstrap_steps(cluster: EtcdCluster) -> list[tuple[str, str]]:
@@ -275,13 +302,13 @@ def _quorum_loss_steps(overview: Overview) -> Iterator[tuple[str, str]]:
 
 def as_document(overview: Overview) -> Manifest:
     """Return the overview for `--output`."""
-    cluster = overview.cluster
+    quota = overview.unmanaged.status.quota if overview.unmanaged else overview.cluster.spec.options.quota_backend_bytes
     backup = latest_backup(overview.backups or ())
     return {
-        **_summary(cluster),
+        **_summary(overview.etcd),
         "stale": stale_reasons(overview),
         "alarms": alarms(overview),
-        "quotaBytes": cluster.spec.options.quota_backend_bytes.bytes,
+        "quotaBytes": quota.bytes if quota else None,
         "zones": dict(overview.zones or {}),
         "lastBackup": _summary(backup) if backup else None,
         "schedules": [_summary(schedule) for schedule in overview.schedules or ()],
@@ -294,11 +321,22 @@ def as_document(overview: Overview) -> Manifest:
 
 
 def as_list_item(overview: Overview) -> Manifest:
-    return {**_summary(overview.cluster), "stale": stale_reasons(overview), "unreadable": dict(overview.unreadable)}
+    return {**_summary(overview.etcd), "stale": stale_reasons(overview), "unreadable": dict(overview.unreadable)}
 
 
 def _summary(
-    resource: EtcdCluster | EtcdBackup | EtcdBackupSchedule | EtcdRestore | EtcdMigration | ApiServerBinding,
+    resource: EtcdCluster
+    | UnmanagedEtcd
+    | EtcdBackup
+    | EtcdBackupSchedule
+    | EtcdRestore
+    | EtcdMigration
+    | ApiServerBinding,
 ) -> Manifest:
     metadata = resource.metadata
-    return {"name": metadata.name, "namespace": metadata.namespace, "status": as_json(resource.status)}
+    return {
+        "kind": resource.kind,
+        "name": metadata.name,
+        "namespace": metadata.namespace,
+        "status": as_json(resource.status),
+    }

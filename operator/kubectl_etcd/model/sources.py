@@ -142,7 +142,7 @@ def default_place(inventory: Inventory, cluster: str, backup_name: str | None) -
     raise CommandError(
         sentences(
             missing,
-            f"EtcdCluster {cluster} has no schedule or EtcdBackup that shows where its backups are stored.",
+            f"Cluster {cluster} has no schedule or EtcdBackup that shows where its backups are stored.",
             "Apply the schedule again, or pass --store with a file that has the value of its spec.store.",
         )
     )

@@ -1,6 +1,6 @@
 """Lays out the output of `kubectl etcd status`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from rich.console import Group, RenderableType
@@ -16,9 +16,13 @@ from etcd_operator.api.cluster.status import DB_SIZE_TOLERANCE, CertificateStatu
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.units import Quantity
+from etcd_operator.api.unmanaged import UnmanagedEtcd
+from etcd_operator.core.backup.unmanaged import endpoints_of
 from etcd_operator.core.kube.conditions import find_condition
+from etcd_operator.core.kube.timestamps import timestamp
 from kubectl_etcd.model.backups import latest_backup, taken_at
-from kubectl_etcd.model.formats import phase_text, relative, table
+from kubectl_etcd.model.formats import moment, phase_text, relative, table
 from kubectl_etcd.model.members import has_client_tls, names_of
 from kubectl_etcd.model.overview import (
     NextStep,
@@ -39,41 +43,64 @@ _SIZE_NOTE = Text(f"\nDatabase sizes are updated in steps of {DB_SIZE_TOLERANCE:
 
 def cluster_view(overview: Overview) -> Group:
     cluster = overview.cluster
-    title = Text(f"EtcdCluster {cluster.metadata.namespace}/{cluster.metadata.name}: ", "bold")
+    title = Text(f"{overview.etcd.kind} {cluster.metadata.namespace}/{cluster.metadata.name}: ", "bold")
     parts: list[RenderableType] = [title + _phase(overview)]
     if stale := stale_reasons(overview):
         parts.append(Text(f"The status below may be out of date. {' '.join(stale)}", "bold yellow"))
     if cluster.metadata.deletion_timestamp:
-        parts.append(Text("The EtcdCluster is being deleted.", "bold yellow"))
+        parts.append(Text(f"The {overview.etcd.kind} is being deleted.", "bold yellow"))
     if cluster.status.message:
         parts.append(Text(cluster.status.message))
-    parts += map(_finding, other_findings(cluster))
+    parts += _unmanaged_details(overview, overview.unmanaged) if overview.unmanaged else _details(overview)
+    return Group(*parts, *steps_view(next_steps(overview)))
+
+
+def _details(overview: Overview) -> list[RenderableType]:
+    cluster = overview.cluster
+    parts: list[RenderableType] = list(map(_finding, other_findings(cluster)))
     if cluster.status.members:
         headers = ("MEMBER", "ROLE", "HEALTH", "VERSION", "DB SIZE", "IN USE", "NODE", "ZONE")
         parts += ["", table(headers, (_member_row(overview, member) for member in cluster.status.members))]
     if problems := list(_member_problems(cluster.status.members)):
         parts += ["", *problems]
-    parts += ["", table(("", ""), ((Text(f"{label}:", "bold"), value) for label, value in _facts(overview)))]
-    return Group(*parts, _SIZE_NOTE, *steps_view(next_steps(overview)))
+    return [*parts, "", _fact_table(_facts(overview)), _SIZE_NOTE]
+
+
+def _unmanaged_details(overview: Overview, etcd: UnmanagedEtcd) -> Iterator[RenderableType]:
+    if members := etcd.status.members:
+        rows = ((item.name, item.role or Text("Unreachable", "red"), item.version, item.url) for item in members)
+        yield from ("", table(("MEMBER", "ROLE", "VERSION", "URL"), rows))
+    yield from ("", _fact_table(_unmanaged_facts(overview, etcd)))
+
+
+def _fact_table(facts: Iterable[tuple[str, Text | str]]) -> RenderableType:
+    return table(("", ""), ((Text(f"{label}:", "bold"), value) for label, value in facts))
 
 
 def list_view(overviews: Sequence[Overview], *, all_namespaces: bool) -> Group:
-    headers = ("NAMESPACE", "NAME", "STATUS", "QUORUM", "LEADER", "VERSION", "DATABASE")
+    headers = ("NAMESPACE", "NAME", "STATUS", "QUORUM", "LEADER", "VERSION", "DATABASE", "KIND")
     rows: list[tuple[object, ...]] = []
     steps = []
     for overview in overviews:
         metadata = overview.cluster.metadata
-        status = overview.cluster.status
-        details = (status.quorum, status.leader, status.version, _database(overview))
+        status = overview.etcd.status
+        details = (status.quorum, _leader(overview), status.version, _database(overview), overview.etcd.kind)
         rows.append((metadata.namespace, metadata.name, _phase(overview), *details))
-        if status.phase != "Ready" or stale_reasons(overview) or status.operator_rollout:
+        if status.phase != "Ready" or stale_reasons(overview) or overview.cluster.status.operator_rollout:
             steps.append(NextStep(f"Inspect {metadata.name}", f"kubectl etcd status {metadata.name} {overview.scope}"))
-    first = 0 if all_namespaces else 1
-    return Group(table(headers[first:], (row[first:] for row in rows)), _SIZE_NOTE, *steps_view(steps))
+    has_unmanaged = any(overview.unmanaged for overview in overviews)
+    columns = slice(0 if all_namespaces else 1, None if has_unmanaged else -1)
+    return Group(table(headers[columns], (row[columns] for row in rows)), _SIZE_NOTE, *steps_view(steps))
+
+
+def _leader(overview: Overview) -> str | None:
+    if etcd := overview.unmanaged:
+        return next((member.name for member in etcd.status.members if member.role == "Leader"), None)
+    return overview.cluster.status.leader
 
 
 def _phase(overview: Overview) -> Text:
-    phase = phase_text(overview.cluster.status.phase)
+    phase = phase_text(overview.etcd.status.phase)
     if reason := unfinished_rollout_reason(overview.cluster):
         phase += Text(f" ({reason})", "yellow")
     return Text(f"{phase} (stale)", "bold yellow") if stale_reasons(overview) else phase
@@ -130,11 +157,7 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
     yield "Certificates", _certificates(overview)
     if status.access_control:
         yield "Access control", _access_control(overview, status.access_control)
-    yield "Last backup", _last_backup(overview)
-    if backup := failed_backup(overview):
-        yield "Failed backup", _related(backup)
-    for schedule in overview.schedules or ():
-        yield "Schedule", _related(schedule)
+    yield from _backup_facts(overview)
     for restore in active_restores(overview):
         yield "Restore", _related(restore)
     for migration in overview.migrations or ():
@@ -147,6 +170,35 @@ def _facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
         yield "Pending", change
     if status.operator_rollout:
         yield "Operator rollout", ", ".join(status.operator_rollout.changes)
+    yield from _unreadable_facts(overview)
+
+
+def _unmanaged_facts(overview: Overview, etcd: UnmanagedEtcd) -> Iterator[tuple[str, Text | str]]:
+    status = etcd.status
+    yield "Quorum", f"{status.quorum} voters respond" if status.quorum else _UNKNOWN
+    yield "Endpoints", "\n".join(endpoints_of(etcd))
+    yield "Database", _database(overview)
+    yield "Alarms", _alarms(overview)
+    if expiry := status.certificate_expires_at:
+        yield "Certificate", f"valid until {moment(expiry, overview.now)}"
+    yield "Undelete", "allowed" if etcd.spec.allow_undelete else "not allowed (spec.allowUndelete)"
+    yield from _backup_facts(overview)
+    for schedule in overview.schedules or ():
+        for window in (schedule.status.recovery_windows or ())[-1:]:
+            period = f"{timestamp(window.start)} to {timestamp(window.end) or 'now'}"
+            yield "Recovery window", f"{period}, schedule {schedule.metadata.name}"
+    yield from _unreadable_facts(overview)
+
+
+def _backup_facts(overview: Overview) -> Iterator[tuple[str, Text]]:
+    yield "Last backup", _last_backup(overview)
+    if backup := failed_backup(overview):
+        yield "Failed backup", _related(backup)
+    for schedule in overview.schedules or ():
+        yield "Schedule", _related(schedule)
+
+
+def _unreadable_facts(overview: Overview) -> Iterator[tuple[str, Text]]:
     for cause in dict.fromkeys(overview.unreadable.values()):
         sections = [section for section in overview.unreadable if overview.unreadable[section] == cause]
         yield "Not checked", Text(f"{', '.join(sections)} ({cause})", "yellow")
@@ -166,14 +218,22 @@ def _quorum(overview: Overview) -> Text:
 
 def _database(overview: Overview) -> Text:
     """Compare the largest database with the quota, because one full member blocks all writes."""
+    if etcd := overview.unmanaged:
+        return _size(etcd.status.db_size, etcd.status.quota) if etcd.status.db_size else _UNKNOWN
     largest = max((member.db_size for member in overview.cluster.status.members if member.db_size), default=None)
     if largest is None:
         return _UNKNOWN
     quota = overview.cluster.spec.options.quota_backend_bytes
     if any("quotaBackendBytes" in change for change in overview.cluster.status.pending_changes):
         return Text(f"{largest}, the new quota of {quota} is not applied yet", "yellow")
-    ratio = largest.bytes / quota.bytes
-    return Text(f"{largest} of {quota} ({ratio:.0%})", "red" if ratio >= _QUOTA_WARNING_RATIO else "")
+    return _size(largest, quota)
+
+
+def _size(size: Quantity, quota: Quantity | None) -> Text:
+    if quota is None:
+        return Text(str(size))
+    ratio = size.bytes / quota.bytes
+    return Text(f"{size} of {quota} ({ratio:.0%})", "red" if ratio >= _QUOTA_WARNING_RATIO else "")
 
 
 def _defragmentation(status: DefragmentationStatus, now: datetime) -> Text:
@@ -196,7 +256,7 @@ def _alarms(overview: Overview) -> Text:
         return _UNKNOWN
     if not active:
         return Text("none")
-    suffix = "" if "NOSPACE" in active else " (NOSPACE may also be active)"
+    suffix = "" if "NOSPACE" in active or overview.unmanaged else " (NOSPACE may also be active)"
     return Text(", ".join(active) + suffix, "bold red")
 
 

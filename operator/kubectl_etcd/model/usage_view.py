@@ -46,7 +46,9 @@ def remedies_view(remedies: Sequence[Remedy], scope: str) -> Lines:
     lines: list[RenderableType] = [Text("Next steps:", "bold")]
     for number, remedy in enumerate(remedies, 1):
         lines.append(Text(f"  {number}. {remedy.text}"))
-        if remedy.command:
+        if remedy.command.startswith("etcdctl "):
+            lines.append(Text(f"       {remedy.command}", "cyan"))
+        elif remedy.command:
             command, separator, arguments = remedy.command.partition(" -- ")
             lines.append(Text(f"       kubectl {command} {scope}".rstrip() + separator + arguments, "cyan"))
     return Lines(*lines)

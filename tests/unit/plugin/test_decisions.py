@@ -91,7 +91,7 @@ def test_restore_confirmation_shows_the_loss_and_the_risks() -> None:
     lines = consequences.of_data(cluster(), BY_REFERENCE, backup("b", of="z", warning="Corrupt"), NOW)
     text = " ".join([*lines, *consequences.of_replacing_data(safety_snapshot=False)])
     assert "All writes after 2029-12-31 12:00:00 UTC (24h ago) will be lost." in text
-    assert "another EtcdCluster, team/z" in text
+    assert "another cluster, team/z" in text
     assert "CORRUPT" in text
     assert "will not be backed up" in text
 

@@ -1,4 +1,4 @@
-"""Print past values from a store for the plugin. `core.history.protocol` has the task and the format."""
+"""Print past values or a snapshot for the plugin. `core.history.protocol` has the task and the format."""
 
 import asyncio
 import os
@@ -17,6 +17,7 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.continuous.merging import MergeTarget
 from etcd_operator.agent.history.segments import SegmentScan
+from etcd_operator.agent.keyspace.usage import download_from_member
 from etcd_operator.agent.restore.fetch import check_node_space, fetch
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import read_catalog
@@ -25,6 +26,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.core.catalog.listing import Catalog
 from etcd_operator.core.catalog.selection import Point
 from etcd_operator.core.continuous.windows import Base
+from etcd_operator.core.etcd.model import AlarmKind
 from etcd_operator.core.helper.protocol import SCRATCH_SNAPSHOT, TASK_VARIABLE, ErrorCode
 from etcd_operator.core.history.activity import ActivityCounter
 from etcd_operator.core.history.keys import KeyFilter
@@ -32,6 +34,7 @@ from etcd_operator.core.history.period import find_last_point, split_period
 from etcd_operator.core.history.protocol import (
     FileBlock,
     Gap,
+    MemberState,
     Message,
     Position,
     ProgressUpdate,
@@ -39,6 +42,7 @@ from etcd_operator.core.history.protocol import (
     Write,
     format_message,
 )
+from etcd_operator.core.keyspace.usage import UsageTask
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import list_names
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
@@ -52,14 +56,33 @@ _DELETION_LOOKBACK: Final = timedelta(minutes=10)
 async def main(folder: Path) -> None:
     """Run the task in the environment. `folder` receives a snapshot, and the caller deletes it. Raises `AgentError`."""
     task = TypeAdapter(ReadTask).validate_json(os.environ[TASK_VARIABLE])
-    store = cast(BackupStore, _ReadOnlyStore(open_store(os.environ)))
     progress = Progress()
     reporter = asyncio.create_task(_report(progress))
     try:
+        if task.members:
+            await _send_member_snapshot(task.members, folder / SCRATCH_SNAPSHOT, progress)
+            return
+        store = cast(BackupStore, _ReadOnlyStore(open_store(os.environ)))
         catalog = await read_catalog(store)
         await _Reader(task, store, catalog, folder / SCRATCH_SNAPSHOT, progress).run()
     finally:
         reporter.cancel()
+
+
+async def _send_member_snapshot(members: UsageTask, path: Path, progress: Progress) -> None:
+    progress.begin("Saving")
+    name, report = await download_from_member(members, path, progress)
+    await _send_file(path, progress)
+    is_corrupt = any(alarm.kind is AlarmKind.CORRUPT for alarm in report.alarms)
+    _send(MemberState(name=name, revision=report.revision, has_leader=bool(report.leader_id), is_corrupt=is_corrupt))
+
+
+async def _send_file(path: Path, progress: Progress) -> None:
+    with path.open("rb") as file:
+        progress.begin("Saving", os.fstat(file.fileno()).st_size)
+        while data := await asyncio.to_thread(file.read, _BLOCK_BYTES):
+            _send(FileBlock(data=data))
+            progress.done += len(data)
 
 
 class _ReadOnlyStore:
@@ -120,11 +143,7 @@ class _Reader:
     async def _send_snapshot(self) -> None:
         point = await self._find_point()
         await self._fetch(point)
-        self.progress.begin("Saving", self.path.stat().st_size)
-        with self.path.open("rb") as file:
-            while data := await asyncio.to_thread(file.read, _BLOCK_BYTES):
-                _send(FileBlock(data=data))
-                self.progress.done += len(data)
+        await _send_file(self.path, self.progress)
         _send(self._position(point))
 
     async def _send_keys(self) -> None:

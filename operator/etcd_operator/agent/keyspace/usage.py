@@ -24,6 +24,7 @@ from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.clients.etcd.probe import probe_members
 from etcd_operator.clients.etcd.snapshot import snapshot
 from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.model import MemberReport
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, SCRATCH_SNAPSHOT, TASK_VARIABLE, ErrorCode
 from etcd_operator.core.keyspace.usage import USAGE_LINE_PREFIX, Usage, UsageTask, measure_usage
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
@@ -38,7 +39,7 @@ async def main(folder: Path) -> dict[str, Any]:
     printer = asyncio.create_task(_print_progress(progress))
     try:
         if task.endpoints:
-            member = await _download_from_member(task, path, progress)
+            member, _ = await download_from_member(task, path, progress)
         else:
             await _download_backup(path, progress)
         usage = await asyncio.to_thread(_measure, task, path, progress)
@@ -54,8 +55,11 @@ async def _print_progress(progress: Progress) -> None:
         await asyncio.sleep(_PROGRESS_INTERVAL_SECONDS)
 
 
-async def _download_from_member(task: UsageTask, path: Path, progress: Progress) -> str:
-    """A member sends a snapshot during an alarm, and without a quorum if it has had a leader since it started."""
+async def download_from_member(task: UsageTask, path: Path, progress: Progress) -> tuple[str, MemberReport]:
+    """Save a snapshot, and return the name and the status of its member. Raises `AgentError`.
+
+    A member sends a snapshot during an alarm, and without a quorum if it has had a leader since it started.
+    """
     endpoints = {
         name: read_endpoint(address, task.certificate, task.password) for name, address in task.endpoints.items()
     }
@@ -65,7 +69,7 @@ async def _download_from_member(task: UsageTask, path: Path, progress: Progress)
     name = choose_member(answers, cluster_id=task.cluster_id)
     if name is None:
         reasons = describe_ineligible_members(answers, cluster_id=task.cluster_id)
-        advice = "To measure a backup instead, pass --from."
+        advice = "To read a backup instead, pass --from."
         raise AgentError(ErrorCode.ETCD_ERROR, f"No member can provide a snapshot. {reasons} {advice}")
     report = answers[name].status
     assert report is not None
@@ -79,7 +83,7 @@ async def _download_from_member(task: UsageTask, path: Path, progress: Progress)
                     progress.total = progress.done + remaining_bytes
     except EtcdError as error:
         raise snapshot_error(name, error) from error
-    return name
+    return name, report
 
 
 async def _download_backup(path: Path, progress: Progress) -> None:

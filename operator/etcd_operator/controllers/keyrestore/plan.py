@@ -13,6 +13,7 @@ from etcd_operator.api.key_restore import KeyRestorePhase, KeyRestorePreview, Ke
 from etcd_operator.controllers.keyrestore.resources import PREVIEW_ACTIVITY, expiry_of
 from etcd_operator.controllers.keyrestore.state import KeyRestorePlan, Observation, snapshot_name
 from etcd_operator.core.apiserver.controllers import (
+    UNMANAGED_RESTART_ADVICE,
     advise_manual_restart,
     describe_restart,
     describe_survivors,
@@ -67,6 +68,8 @@ def plan_key_restore(observed: Observation) -> KeyRestorePlan:
 
 def _warn_about_controllers(observed: Observation) -> str | None:
     prefix = observed.preview.api_server_prefix if observed.preview else None
+    if observed.restore.spec.cluster_ref.kind == "UnmanagedEtcd":
+        return UNMANAGED_RESTART_ADVICE if prefix else None
     restarted_at, survivors = observed.restore.status.restarted_at, None
     if restarted_at and current_phase(observed) == "Restoring":
         survivors = describe_survivors(observed.controllers, restarted_at, observed.at)
@@ -314,7 +317,7 @@ def _run_pod(observed: Observation, phase: KeyRestorePhase, message: str) -> Key
     run, status = observed.run, observed.cluster.status
     has_client_address = status.endpoints is not None and status.endpoints.client is not None
     if not (run and run.pod) and (status.phase in ("Restoring", "Recovering") or not has_client_address):
-        waiting = sentences(f"Waiting for EtcdCluster {observed.cluster.metadata.name}.", status.message)
+        waiting = sentences(f"Waiting for {observed.restore.spec.cluster_ref}.", status.message)
         problem = Problem(reason=RestoreReason.CLUSTER_NOT_READY, message=waiting, transient=True)
         return KeyRestorePlan(phase=current_phase(observed), problem=problem)
     if run is None or current_phase(observed) != phase:

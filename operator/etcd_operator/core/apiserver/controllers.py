@@ -31,6 +31,13 @@ _KUBEADM_COMMAND = (
 _HOSTED_COMMAND = (
     "In a hosted control plane, run `kubectl scale -n NAMESPACE deploy/NAME --replicas=0` for each, and later scale up."
 )
+#: For an undelete. The operator can run in the cluster of that etcd, where no pod starts without the controllers.
+UNMANAGED_RESTART_ADVICE = (
+    "The operator cannot restart kube-controller-manager, whose garbage collector can delete restored objects. Restart"
+    " it before the keys are written, or now if they already are. Do not leave it or kube-scheduler stopped: the pod"
+    " that writes the keys may need them. With kubeadm, run `crictl stop $(crictl ps -q --name"
+    " kube-controller-manager)` on each control plane node."
+)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -204,6 +204,11 @@ def schedule_restore_command(namespace: str, cluster: str, schedule: str) -> str
     return f"kubectl etcd restore -n {namespace} {cluster} --schedule {schedule}"
 
 
+def snapshot_command(scope: str, etcd: str) -> str:
+    """Return the `Query.command` for an UnmanagedEtcd, which the user restores from a file. `scope` has the flags."""
+    return f"kubectl etcd snapshot {scope} {etcd} {etcd}.db"
+
+
 def _describe_point(point: Point, query: Query) -> str:
     return _describe_candidate(Candidate.of(point), query)
 

@@ -14,6 +14,7 @@ from pydantic.alias_generators import to_camel
 from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.keyspace.layout import Location
 from etcd_operator.core.keyspace.selection import Selection
+from etcd_operator.core.keyspace.usage import UsageTask
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -31,6 +32,7 @@ class ReadTask:
         since: The start of the period. Writes begin earlier, at a base backup.
         known_prefixes: Key prefixes that API servers are known to use, each with a final slash.
         shares_node_disk: The temporary files are on a node's disk, whose kubelet evicts pods if it fills up.
+        members: If set, the snapshot is from one of these members instead of the store, and ends with a `MemberState`.
     """
 
     view: Literal["snapshot", "keys", "writes", "activity"]
@@ -39,6 +41,7 @@ class ReadTask:
     since: datetime | None = None
     known_prefixes: tuple[str, ...] = ()
     shares_node_disk: bool = False
+    members: UsageTask | None = None
 
 
 class _Message:
@@ -62,6 +65,16 @@ class FileBlock(_Message):
     """The next bytes of a snapshot file."""
 
     data: bytes
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MemberState(_Message):
+    """The member that sent a snapshot, just before it did."""
+
+    name: str
+    revision: int
+    has_leader: bool
+    is_corrupt: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -174,7 +187,7 @@ class Activity(_Message):
     heartbeats: int
 
 
-Message = ProgressUpdate | FileBlock | Write | Position | Activity
+Message = ProgressUpdate | FileBlock | MemberState | Write | Position | Activity
 _ADAPTERS: Final[dict[str, TypeAdapter[Any]]] = {kind.__name__: TypeAdapter(kind) for kind in get_args(Message)}
 
 

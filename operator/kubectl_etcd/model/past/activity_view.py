@@ -21,7 +21,7 @@ _HEADERS = tuple(map(str.upper, _STYLES))
 
 def activity_view(activity: Activity, now: datetime) -> Group:
     period = f"from {timestamp(activity.start)} to {timestamp(activity.end)} ({relative(activity.end, now)})"
-    parts: list[RenderableType] = [Text(f"EtcdCluster {activity.cluster} {period}", "bold"), _chart(activity)]
+    parts: list[RenderableType] = [Text(f"Cluster {activity.cluster} {period}", "bold"), _chart(activity)]
     parts += (Text(describe_gap(gap), "magenta") for gap in activity.gaps)
     if activity.heartbeats:
         parts.append(Text(f"Not counted: {count_of(activity.heartbeats, 'write')} to Leases and Events.", "dim"))

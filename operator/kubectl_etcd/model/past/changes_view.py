@@ -66,7 +66,7 @@ def describe_result(tracker: ChangeTracker, now: datetime) -> str:
     """Say what was searched and what was hidden. Raises `CommandError` if no key matched."""
     if tracker.start and tracker.end:
         start, end = max(tracker.start.time, tracker.since), tracker.end.time
-        period = f"EtcdCluster {tracker.end.cluster} from {timestamp(start)} to {timestamp(end)} ({relative(end, now)})"
+        period = f"cluster {tracker.end.cluster} from {timestamp(start)} to {timestamp(end)} ({relative(end, now)})"
         advice = "To look further back, pass --since." if start == tracker.since else ""
     else:
         period, advice = "the revisions that the file has not compacted", ""

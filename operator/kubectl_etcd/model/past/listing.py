@@ -21,7 +21,7 @@ _MAX_VALUE_CHARS = 2000
 
 
 def describe_position(position: Position, now: datetime) -> str:
-    point = f"EtcdCluster {position.cluster} at revision {position.revision}, as of {moment(position.time, now)}."
+    point = f"Cluster {position.cluster} at revision {position.revision}, as of {moment(position.time, now)}."
     return sentences(point, position.note)
 
 

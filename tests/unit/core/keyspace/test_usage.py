@@ -93,3 +93,12 @@ def test_output_has_no_value_and_no_control_character(writes: list[tuple[bytes, 
     for text in (usage.model_dump_json(), terminal.render(usage_view("a", usage, 2**30))):
         assert "secret-value" not in text
         assert text.replace("\n", "").isprintable()
+
+
+def test_unmanaged_etcd_gets_remedies_with_etcdctl_and_flags() -> None:
+    usage = measure([(b"/app/a/%d" % (number % 10), VALUE) for number in range(20)])
+    remedies = choose_remedies(usage, "a", usage.size_bytes, "UnmanagedEtcd")
+    commands = [remedy.command.split()[:2] for remedy in remedies if remedy.command]
+    assert commands == [["etcdctl", "get"], ["etcdctl", "compaction"], ["etcdctl", "defrag"]]
+    assert "--quota-backend-bytes" in remedies[-1].text
+    assert not any("spec." in remedy.text for remedy in remedies)

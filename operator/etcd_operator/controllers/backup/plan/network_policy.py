@@ -63,7 +63,8 @@ def apply_policy(observed: Observation, job: Manifest) -> tuple[Step, ...]:
     policy = build_job_policy(observed, job, observed.operator_namespace)
     if policy is None:
         return ()
-    event = _EGRESS_NOT_GRANTED if _leaves_egress_to_namespace(observed) else None
+    is_managed = observed.backup.spec.cluster_ref.kind == "EtcdCluster"
+    event = _EGRESS_NOT_GRANTED if is_managed and _leaves_egress_to_namespace(observed) else None
     return (ApplyPolicy(manifest=policy, event=event),)
 
 

@@ -96,7 +96,7 @@ def find_pod_problem(observed: Observation) -> Problem | None:
         event = next((event for event in observed.warnings if event.reason == "FailedCreate"), None)
         if event is None:
             return None
-        advice = rejection_advice("the EtcdCluster or the EtcdBackup")
+        advice = rejection_advice(f"the {observed.backup.spec.cluster_ref.kind} or the EtcdBackup")
         message = sentences(f"Job {event.name} cannot create its pod: {event.message}", advice)
         return Problem(reason=BackupReason.POD_REJECTED, message=message)
     if isinstance(helper_status(pod), Failed):

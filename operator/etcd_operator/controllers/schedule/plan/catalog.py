@@ -19,6 +19,7 @@ from etcd_operator.core.catalog.selection import (
     describe_candidates,
     largest_first,
     schedule_restore_command,
+    snapshot_command,
 )
 from etcd_operator.core.catalog.summary_status import candidate_of, held_backups, other_histories
 from etcd_operator.core.continuous.segments import timeline_id_in
@@ -75,7 +76,7 @@ def describe_shared_store(observed: Observation) -> str:
     if catalog is None or not catalog.other_cluster:
         return ""
     return (
-        f"The store also has backups of EtcdCluster {catalog.other_cluster}, so a restore that names only the store "
+        f"The store also has backups of cluster {catalog.other_cluster}, so a restore that names only the store "
         "must choose between the clusters. If this is a drill or a copy, give it its own prefix or path in spec.store."
     )
 
@@ -100,7 +101,7 @@ def _is_given_up(observed: Observation, last: BackupRecord) -> bool:
 def describe_pause(observed: Observation, pause: Pause) -> str:
     """Name the data that the cluster may lack, and the commands that restore it and that give it up."""
     metadata, cluster = observed.schedule.metadata, observed.schedule.spec.cluster_ref.name
-    query = Query(command=schedule_restore_command(metadata.namespace, cluster, metadata.name))
+    query = Query(command=_candidate_command(observed))
     command = f"`kubectl etcd accept -n {metadata.namespace} {cluster} --schedule {metadata.name}`"
     if pause.is_unconfirmed:
         return (
@@ -129,6 +130,13 @@ def describe_pause(observed: Observation, pause: Pause) -> str:
         LATER_WRITES_ADVICE if observed.has_segments else "",
         acceptance,
     )
+
+
+def _candidate_command(observed: Observation) -> str:
+    metadata, reference = observed.schedule.metadata, observed.schedule.spec.cluster_ref
+    if reference.kind == "UnmanagedEtcd":
+        return f"{snapshot_command(f'-n {metadata.namespace}', reference.name)} --schedule {metadata.name}"
+    return schedule_restore_command(metadata.namespace, reference.name, metadata.name)
 
 
 def _describe_held(observed: Observation, pause: Pause) -> str:
