@@ -169,3 +169,12 @@ def test_key_restore_completes_only_with_a_result(report: Manifest, phase: str) 
 def test_failure_warns_about_partly_replaced_keys(phase: str, is_warned: bool) -> None:
     problem = plan_key_restore(observe(phase, at=LATE)).problem
     assert ("Keep the clients of the prefix stopped" in str(problem)) == is_warned
+
+
+@pytest.mark.parametrize("prefix", ["/registry", None])
+def test_undelete_in_an_unmanaged_etcd_advises_a_restart_only_for_kubernetes_objects(prefix: str | None) -> None:
+    spec = {"clusterRef": {"kind": "UnmanagedEtcd", "name": "a"}, "mode": "Missing"}
+    observed = observe(spec=spec, status={"preview": {"id": "id", "revision": 9, "apiServerPrefix": prefix}})
+    warning = plan_key_restore(observed).warning or ""
+    assert ("Restart it before the keys are written" in warning) == bool(prefix)
+    assert "Stop kube-controller-manager" not in warning

@@ -4,8 +4,10 @@ from datetime import timedelta
 
 import pytest
 
+from etcd_operator.api.catalog import StoredPoint
+from etcd_operator.controllers.schedule.plan.catalog import Pause, describe_pause
 from etcd_operator.controllers.schedule.status import size_trend
-from support.schedules import NOW, make_backup
+from support.schedules import NOW, make_backup, schedule_observation
 
 
 @pytest.mark.parametrize(
@@ -25,3 +27,12 @@ def test_size_trend_compares_newest_to_oldest_within_week(sizes: dict[float, int
         size_trend(tuple(make_backup(NOW - timedelta(hours=age), snapshot_bytes=size) for age, size in sizes.items()))
         == expected
     )
+
+
+@pytest.mark.parametrize(
+    ("kind", "command"), [("EtcdCluster", "restore -n ns a"), ("UnmanagedEtcd", "snapshot -n ns a a.db")]
+)
+def test_paused_retention_offers_a_command_that_accepts_the_kind(kind: str, command: str) -> None:
+    point = StoredPoint(cluster_id="e0", last_time=NOW, time=NOW, backup="old", revision=7)
+    message = describe_pause(schedule_observation(clusterRef={"kind": kind, "name": "a"}), Pause(histories=(point,)))
+    assert f"`kubectl etcd {command} --schedule a --from old --at 7`" in message
