@@ -134,7 +134,7 @@ async def test_etcd_cluster_needs_no_permission_for_unmanaged_etcds(plugin: Plug
 
 async def test_store_with_two_timelines_offers_snapshots(plugin: Plugin, store: Path, tmp_path: Path) -> None:
     for name, cluster_id in (("s-20300101-0000", "c1"), ("s-20300102-0000", "c2")):
-        fields = {"namespace": plugin.namespace, "cluster": "host", "cluster_id": cluster_id}
+        fields: Manifest = {"namespace": plugin.namespace, "cluster": "host", "cluster_id": cluster_id}
         await save_backup(Folder(tmp_path / "backups"), name, revision=9, **fields)
     result = plugin.try_run("backups", "--schedule", "s")
     assert "host host.db --schedule s --from s-20300101-0000 --at 9" in result.stderr

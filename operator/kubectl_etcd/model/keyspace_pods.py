@@ -48,9 +48,8 @@ def member_pod(name: str, cluster: EtcdCluster, agent: HelpersStatus, *, is_read
     )
     access = etcd.add_to(StoreAccess(env=()))
     if is_reader:
-        access, container = keyspace_container(
-            access, agent.image, "read", _encode(ReadTask(view="snapshot", members=task))
-        )
+        read_task = ReadTask(view="snapshot", members=task)
+        access, container = keyspace_container(access, agent.image, "read", _encode(read_task))
         container["command"] = list(IDLE_COMMAND)
     else:
         access, container = keyspace_container(access, agent.image, "usage", _encode(task))
