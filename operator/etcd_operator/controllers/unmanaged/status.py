@@ -150,7 +150,7 @@ def _find_degradation(observed: Observation, status: UnmanagedEtcdStatus) -> Pro
     if observed.has_namesake:
         message = (
             f"EtcdCluster {etcd.metadata.name} has the same name, so a store cannot tell their backups apart, and "
-            "kubectl etcd addresses only the EtcdCluster. Give one of them another name."
+            "the kubectl plugin addresses only the EtcdCluster. Give one of them another name."
         )
         return Problem(reason=UnmanagedReason.NAME_CONFLICT, message=message)
     return None
