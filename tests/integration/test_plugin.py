@@ -75,7 +75,7 @@ async def test_status_and_report_name_what_is_forbidden(plugin: Plugin, make_use
     viewer = replace(plugin, kubeconfig=await make_user([rule], namespaces=[plugin.namespace]))
     output = viewer.run("status", "a")
     assert "a-client expire" in output
-    assert "pods, zones, backups, schedules, migrations, operator health (forbidden)" in output
+    assert "pods, zones, backups, schedules, restores, migrations, operator health (forbidden)" in output
     viewer.run("report", "a", "--file", tmp_path / "report")
     with tarfile.open(tmp_path / "report") as tar:
         assert {Path(name).name for name in tar.getnames()} == {"etcdcluster.yaml", "version.yaml", "errors.txt"}
@@ -139,7 +139,7 @@ def test_downgrade_is_requested_and_canceled(plugin: Plugin, kubectl: Kubectl) -
 
 @pytest.mark.slow
 def test_force_applies_to_the_current_rotation(plugin: Plugin, kubectl: Kubectl) -> None:
-    command = ("rotate-ca", "a", "--ca", "client", "--allow-disruption", "--yes", "--no-wait")
+    command = ("rotate-ca", "a", "--ca", "client", "--force", "--yes", "--no-wait")
     assert_one_line_error(plugin.try_run(*command), "has no client CA rotation")
     rotation = {"id": "0123456789abcdef", "outdatedBindings": ["tenant/api"]}
     set_status(kubectl, "etcdcluster/a", {"clientCARotation": rotation})
