@@ -393,19 +393,22 @@ class Etcd:
         for gone in self.leaders.keys() - ids:
             del self.leaders[gone]
         for cluster in ids:
-            leader = self.leaders.get(cluster)
-            if leader is None or not self._leads(leader):
-                self.leaders.pop(cluster, None)
-                self._elect(cluster)
-            if leader := self.leaders.get(cluster):
-                self.replicate(leader)
-                for member in self.followers(leader):
-                    member.has_had_leader = not member.silent_steps
-                    member.silent_steps = max(member.silent_steps - 1, 0)
-                    self._publish(leader, member)
-                    member.data.storage = member.data.applied.version
-                self._agree_on_version(leader)
+            self.step_cluster(cluster)
         return self._stop_removed_members()
+
+    def step_cluster(self, cluster: int) -> None:
+        leader = self.leaders.get(cluster)
+        if leader is None or not self._leads(leader):
+            self.leaders.pop(cluster, None)
+            self._elect(cluster)
+        if leader := self.leaders.get(cluster):
+            self.replicate(leader)
+            for member in self.followers(leader):
+                member.has_had_leader = not member.silent_steps
+                member.silent_steps = max(member.silent_steps - 1, 0)
+                self._publish(leader, member)
+                member.data.storage = member.data.applied.version
+            self._agree_on_version(leader)
 
     def _publish(self, leader: Process, member: Process) -> None:
         """Publish a member's name. Versions up to 3.5 do so at every start, in a format that 3.7 cannot read."""
@@ -578,6 +581,10 @@ class Etcd:
                 if member.data.size > member.quota:
                     self.append(leader, f"alarm NOSPACE {member.data.member_id}")
         return bool(leader.data.applied.alarms)
+
+    def at_host(self, address: str) -> Process | None:
+        """Return the member that `host:port` names in its first DNS label."""
+        return self.processes.get(address.partition(".")[0])
 
     def reach(self, endpoint: Endpoint) -> Process:
         """Return the process at the endpoint, or raise `EtcdError` if the connection fails."""

@@ -24,9 +24,11 @@ from etcd_operator.controllers.keyrestore.controller import EtcdKeyRestoreContro
 from etcd_operator.controllers.migration.controller import EtcdMigrationController
 from etcd_operator.controllers.restore.controller import EtcdRestoreController
 from etcd_operator.controllers.schedule.controller import EtcdBackupScheduleController
+from etcd_operator.controllers.unmanaged.controller import UnmanagedEtcdController
 from etcd_operator.core.continuous.protocol import RecorderReport
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, Handshake, MemberMetrics, MemberProbe, TLSIdentity
+from etcd_operator.core.helper.monitor import MonitorReport
 from etcd_operator.core.helper.progress import NoProgress, ProgressReport
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.runtime.clock import Clock
@@ -252,6 +254,8 @@ class Operator:
         self.backup_progress: Callable[[str], ProgressReport | NoProgress] = lambda address: NoProgress.UNKNOWN
         #: The same for the report of a recorder.
         self.recorder_report: Callable[[str], RecorderReport | None] = lambda address: None
+        #: The same for the report of a monitor.
+        self.monitor_report: Callable[[str], MonitorReport | None] = lambda address: None
         #: How far the wall clock of the operator's node is ahead of all other clocks. It can change at any time.
         self.clock_offset = timedelta()
         #: The controllers of these kinds raise an exception whenever they read another kind from the API server.
@@ -307,6 +311,7 @@ class Operator:
             EtcdKeyRestoreController(self.context),
             ApiServerBindingController(self.context),
             EtcdMigrationController(self.context),
+            UnmanagedEtcdController(self.context, self._fetch_monitor_report),
         )
         self.controllers: dict[str, Controller] = {controller.kind: controller for controller in controllers}
         self._observed_version = -1
@@ -372,6 +377,9 @@ class Operator:
 
     async def _fetch_report(self, address: str) -> RecorderReport | None:
         return self.recorder_report(address)
+
+    async def _fetch_monitor_report(self, address: str) -> MonitorReport | None:
+        return self.monitor_report(address)
 
     async def _probe_tls(self, targets: Mapping[Any, tuple[str, TLSIdentity]], **_: float) -> dict[Any, Handshake]:
         processes = self._etcd.processes.values()

@@ -120,6 +120,17 @@ class Store:
         while self.foreign:
             del self._objects[self.foreign.popitem()[0]]
 
+    def snapshot(self) -> Callable[[], None]:
+        """Return a function that returns all objects to their present state, as a restore of etcd does."""
+        saved = copy.deepcopy((self._objects, self._applied))
+
+        def rewind() -> None:
+            self._objects, self._applied = copy.deepcopy(saved)
+            for manifest in self._objects.values():
+                self.touch(manifest)
+
+        return rewind
+
     def create_new(self, manifest: Manifest) -> Manifest:
         """Create an object, or raise `Conflict` if it exists."""
         if self.get(manifest["kind"], manifest["metadata"]["name"]) is not None:

@@ -1,4 +1,4 @@
-"""Random histories of all seven kinds keep the promises. `hack/simulate` runs many more, and reports their coverage."""
+"""Random histories of all eight kinds keep the promises. `hack/simulate` runs many more, and reports their coverage."""
 
 import pytest
 

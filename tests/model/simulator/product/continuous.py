@@ -19,15 +19,15 @@ from etcd_operator.core.continuous.owners import OwnerRoles
 from etcd_operator.core.continuous.protocol import RecorderReport, RecorderTask
 from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
+from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.helper.pod import Purpose
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
-from etcd_operator.core.kube.compare import digest
-from etcd_operator.core.kube.names import CLIENT_OF, PURPOSE_LABEL, Manifest
+from etcd_operator.core.kube.names import CLIENT_OF, Manifest
 from model.simulator.applied import live_puts
 from model.simulator.etcd import Data
-from model.simulator.kubernetes import RUN_BY, Controllers, owner_reference
+from model.simulator.kubernetes import Controllers
 from model.simulator.product.backup_store import ObjectStore
-from support.manifests import is_terminating
+from model.simulator.product.deployments import HelperDeployments
 
 
 def run_async(work: Coroutine[Any, Any, Any]) -> Any:
@@ -41,6 +41,10 @@ class SteppedRecorder(Recorder):
 
     was_connected = False
     listed_at = 0.0
+
+    @property
+    def task(self) -> RecorderTask:
+        return self._task
 
     async def step(self, data: Data | None, oldest_revision: int) -> None:
         """Receive the committed entries of the member that the Service leads to, if any, and store the segments."""
@@ -93,72 +97,45 @@ def _fingerprint_at(data: Data, revision: int) -> int:
     return fingerprint_of(entries, [], len(live_puts(data.log[: max(position, 0)])))
 
 
-class Recorders:
-    """The Deployment controller and the kubelet for recorders."""
+class Recorders(HelperDeployments[SteppedRecorder]):
+    """The pods of all schedules with continuous backup."""
 
     def __init__(self, kubernetes: Controllers, bucket: ObjectStore) -> None:
+        super().__init__(kubernetes.store, Purpose.RECORDER, "10.8.0", self._start_recorder)
         self._kubernetes = kubernetes
-        self._store = kubernetes.store
         self._bucket = bucket
-        self._running: dict[str, SteppedRecorder] = {}
-        self._pods_created = 0
-        #: Whether the recorders are frozen.
-        self.hang = False
-        #: Whether a quota or a policy blocks rollouts, so that the old pods stay.
-        self.are_new_pods_rejected = False
         #: By etcd cluster ID, the revision before which a watch cannot start.
         self.compacted: dict[int, int] = {}
 
     def report(self, address: str) -> RecorderReport | None:
-        recorder = self._running.get(address)
+        recorder = self.running.get(address)
         return recorder.report() if recorder and not self.hang else None
 
-    def pods(self) -> list[Manifest]:
-        return self._store.all("Pod", {PURPOSE_LABEL: Purpose.RECORDER})
-
     def run(self) -> None:
-        for pod in filter(is_terminating, self.pods()):
-            self._running.pop(pod["status"]["podIP"], None)
-            self._store.remove(pod)
-        for deployment in self._store.all("Deployment", {PURPOSE_LABEL: Purpose.RECORDER}):
-            if not is_terminating(deployment):
-                self._sync(deployment)
-        for pod in self.pods():
-            recorder = self._running[pod["status"]["podIP"]]
+        for pod, recorder in self._sync_all():
             if self.hang:
                 recorder.was_connected = False
             else:
-                data = self._served_data(pod["metadata"]["labels"][CLIENT_OF])
+                data = self._served_data(pod, recorder.task)
                 run_async(recorder.step(data, self._oldest_revision(data) if data else 0))
+
+    def _start_recorder(self, container: Manifest) -> SteppedRecorder:
+        task = TypeAdapter(RecorderTask).validate_json(variable(container, TASK_VARIABLE))
+        return SteppedRecorder(task, lambda: self._bucket, lambda: self._store.now.timestamp())
 
     def _oldest_revision(self, data: Data) -> int:
         restored_entries = len(self._kubernetes.etcd.restored.get(data.cluster_id, ())) if data.compacted else 0
         return max(data.revision_offset + restored_entries, self.compacted.get(data.cluster_id, 1))
 
-    def _served_data(self, cluster: str) -> Data | None:
+    def _served_data(self, pod: Manifest, task: RecorderTask) -> Data | None:
         etcd = self._kubernetes.etcd
-        leaders = (etcd.leader_of(item) for item in self._kubernetes.service_backends(cluster) if etcd.is_ready(item))
+        if cluster := pod["metadata"]["labels"].get(CLIENT_OF):
+            members = self._kubernetes.service_backends(cluster)
+        else:
+            reached = filter(None, map(etcd.at_host, (task.address, *task.other_addresses)))
+            members = [member for member in reached if hex_id(member.data.cluster_id) == task.cluster_id]
+        leaders = (etcd.leader_of(member) for member in members if etcd.is_ready(member))
         return next((leader.data for leader in leaders if leader), None)
-
-    def _sync(self, deployment: Manifest) -> None:
-        template, name = deployment["spec"]["template"], deployment["metadata"]["name"]
-        labels = {**template["metadata"]["labels"], RUN_BY: "recorders", "pod-template-hash": digest(template)}
-        if self._store.all("Pod", labels):
-            for pod in self._store.all("Pod", deployment["spec"]["selector"]["matchLabels"]):
-                if pod["metadata"]["labels"] != labels:
-                    self._store.delete("Pod", pod["metadata"]["name"])
-            return
-        if self.are_new_pods_rejected:
-            return
-        self._pods_created += 1
-        address, (container,) = f"10.8.0.{self._pods_created}", template["spec"]["containers"]
-        metadata = {**template["metadata"], "name": f"{name}-pod{self._pods_created}", "labels": labels}
-        metadata |= {"namespace": deployment["metadata"]["namespace"], "ownerReferences": [owner_reference(deployment)]}
-        states = [{"name": container["name"], "state": {"running": {}}}]
-        status = {"phase": "Running", "podIP": address, "containerStatuses": states}
-        self._store.create({"kind": "Pod", "metadata": metadata, "spec": template["spec"], "status": status})
-        task = TypeAdapter(RecorderTask).validate_json(variable(container, TASK_VARIABLE))
-        self._running[address] = SteppedRecorder(task, lambda: self._bucket, lambda: self._store.now.timestamp())
 
 
 def variable(container: Manifest, name: str) -> str:

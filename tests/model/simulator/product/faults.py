@@ -109,6 +109,19 @@ class Faults:
 
         return roll_back
 
+    def snapshot_objects(self) -> Callable[[], None]:
+        """Return a function that reverts all Kubernetes objects to now, and restarts the operator and its helpers."""
+        world = self._world
+        rewind_store = world.store.snapshot()
+
+        def rewind() -> None:
+            rewind_store()
+            world.recorders.running.clear()
+            world.monitors.running.clear()
+            world.operator.restart()
+
+        return rewind
+
     def recreate_claims(self, cluster: str, *, with_annotations: bool = True) -> None:
         """Kill the members, and bind their volumes to new PVCs. Those from a volume snapshot have no annotations."""
         world = self._world
@@ -187,6 +200,7 @@ class Faults:
         world.jobs.hang = False
         world.jobs.are_backups_slow = False
         world.recorders.hang = False
+        world.monitors.hang = False
         world.bucket.set_state("up")
         world.source.is_reachable = True
         world.migration_pods.stalled.clear()

@@ -16,6 +16,7 @@ from etcd_operator.core.kube.names import GIVE_UP_PREVIOUS_DATA
 from etcd_operator.runtime.controller import BLOCKED_BACKOFF
 from model.simulator.advice import advised_recovery
 from model.simulator.product.api_servers import GitConfig
+from model.simulator.product.foreign_etcd import HOST
 from model.simulator.product.mishaps import DISASTERS, MISHAPS, allow_shared_prefix
 from model.simulator.product.operations import (
     CLIENT_CAS,
@@ -29,12 +30,14 @@ from model.simulator.product.operations import (
 )
 from model.simulator.product.promises import require
 from model.simulator.product.simulation import Simulation
+from model.simulator.product.unmanaged import EVENTS, FOREIGN_EVENTS, protect_etcd
 from model.simulator.product.user import STORE, ClientCA
 from model.simulator.product.waits import check_waits
-from model.simulator.product.world import MIGRATION_TARGET, NEIGHBORS
+from model.simulator.product.world import MIGRATION_TARGET, NEIGHBORS, UNMANAGED
 from support.manifests import is_ready, is_terminating
 
 MAX_EPISODES = 3
+_UNMANAGED_PROBABILITY = 0.25
 CONSENT, LASTING_FAULTS = "the user accepts a loss", "faults outlast all deadlines"
 LATEST, CHOICE = "a restore to the latest completes", "the user chooses a candidate"
 ADVISED_RECOVERY = "the user recovers the quorum as advised"
@@ -84,6 +87,9 @@ FEATURES: dict[str, Callable[[Scene], object]] = {
     "a cluster from a backup": lambda scene: scene.status.get("restore", {}).get("id") == "bootstrap",
     "stored writes that a rollback has lost": lambda scene: any(scene.world.ledger.rolled_back_in.values()),
     "a completed migration": lambda scene: scene.names("EtcdMigration", "Completed"),
+    "a backup of an UnmanagedEtcd": lambda scene: any(
+        item.manifest.cluster in UNMANAGED for item in scene.world.bucket.history
+    ),
     "a canceled migration": lambda scene: scene.names("EtcdMigration", "Canceled"),
 }
 
@@ -147,6 +153,8 @@ class History:
         for pair in pairs:
             self._add_neighbors()
             self._run_episode(self._random.choice(list(self._scenes.values())), pair)
+        if self._random.random() < _UNMANAGED_PROBABILITY:
+            self._run_unmanaged_episode(self._random.choice(list(self._scenes.values())))
         self._check_end()
 
     def _add_neighbors(self) -> None:
@@ -214,6 +222,27 @@ class History:
             self._world.faults.repair_operator()
             check_waits(self._world)
         self._clean_up(scene)
+
+    def _run_unmanaged_episode(self, scene: Scene) -> None:
+        """This comes last, because a restore that names only the store would have to choose between the clusters."""
+        world, name = self._world, protect_etcd(scene)
+        self._note(f"back up UnmanagedEtcd {name}")
+        world.run(self._random.choice([2, 12, 12]), seconds=3)
+        for events in (EVENTS, FOREIGN_EVENTS, FOREIGN_EVENTS, EVENTS) if name == HOST else (EVENTS, EVENTS):
+            event = self._random.choice(list(events))
+            self._note(event)
+            self.coverage.features.add(event)
+            events[event](scene)
+            world.run(self._random.randrange(8), seconds=4)
+        self._note("the faults end")
+        world.faults.end_all()
+        if name == HOST:  # All members that the monitor knew may have been replaced.
+            world.user.edit("UnmanagedEtcd", HOST, endpoints=world.foreign.urls)
+        world.settle()
+        if scene.chance():
+            self._note(f"accept {name}")
+            world.user.accept(name)
+        world.wait_for_scheduled_backups(2)
 
     def _start(self, scene: Scene, name: str) -> None:
         active = [other for other, operation in OPERATIONS.items() if other != name and operation.is_active(scene)]

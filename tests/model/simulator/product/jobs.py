@@ -246,7 +246,8 @@ class Jobs:
         self, client: EtcdClient, members: Mapping[str, Endpoint], *, cluster_id: str, **_: Any
     ) -> SnapshotSource:
         """Take a snapshot from the most recent voter that responds, with or without a quorum."""
-        responding = [process for name in members if (process := self._etcd.processes.get(name)) and not process.frozen]
+        names = {process: name for name in members if (process := self._etcd.at_host(name))}
+        responding = [process for process in names if not process.frozen]
         voters = [
             item for item in responding if hex_id(item.data.cluster_id) == cluster_id and not item.data.is_learner
         ]
@@ -263,7 +264,7 @@ class Jobs:
             reader = KeyReader(revisions, data.revision, times_out=self.key_reads_time_out)
             with patch.object(source, "SAMPLE_KEYS", SAMPLE_KEYS), redirect_stdout(None):
                 return await source.read_key_ages(
-                    cast(EtcdClient, reader), members[process.name], snapshot_keys=len(entries)
+                    cast(EtcdClient, reader), members[names[process]], snapshot_keys=len(entries)
                 )
 
         content = Backup(
@@ -277,7 +278,7 @@ class Jobs:
         )
         file = self._bucket.encode_snapshot(content)
         return SnapshotSource(
-            member=process.name,
+            member=names[process],
             members=tuple(members),
             etcd_version=process.version,
             revision=data.revision,

@@ -56,7 +56,7 @@ class KeyRestores:
 
 
 class _Client:
-    """Sends each request to a member that the cluster's Service leads to."""
+    """Sends each request to a member that the task's address leads to."""
 
     def __init__(self, pods: KeyRestores, task: KeyRestoreTask) -> None:
         self._pods = pods
@@ -64,7 +64,8 @@ class _Client:
         self._etcd = pods.kubernetes.etcd
 
     def _leader(self) -> Process:
-        for process in self._pods.kubernetes.service_backends(self._task.address.partition(".")[0]):
+        member, service = self._etcd.at_host(self._task.address), self._task.address.partition(".")[0]
+        for process in [member] if member else self._pods.kubernetes.service_backends(service):
             if (leader := self._etcd.leader_of(process)) and not process.stalled:
                 return leader
         raise EtcdError(ErrorKind.NO_LEADER, "no leader")

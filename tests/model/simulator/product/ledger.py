@@ -72,6 +72,8 @@ class Ledger:
     #: The tenants who give up what their API server wrote to its old etcd. The consent ends with a Git sync after the
     #: first switch.
     leaving_old_etcd: set[str] = field(default_factory=set)
+    #: The UnmanagedEtcds for which the user has ever set `allowUndelete`.
+    undelete_allowed: set[str] = field(default_factory=set)
     #: Whether the source's client has moved to a copy that accepts writes.
     has_migrated: bool = False
 

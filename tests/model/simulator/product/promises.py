@@ -4,7 +4,7 @@ Each check compares the true state of the simulation with the `Ledger`. It reads
 whether that status is true.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Set
 from datetime import datetime, timedelta
 
@@ -30,8 +30,9 @@ from model.simulator.product.api_servers import ApiServer, Instance
 from model.simulator.product.backup_store import StoredBackup
 from model.simulator.product.controller_manager import SELECTOR
 from model.simulator.product.downloads import Selection
+from model.simulator.product.foreign_etcd import HOST
 from model.simulator.product.selections import SelectionCheck, candidates_in
-from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, ProductWorld, cluster_of
+from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, TENANTS, UNMANAGED, ProductWorld, cluster_of
 from model.simulator.restores import Backup
 from model.simulator.tls import is_trusted
 from support.manifests import annotations, is_ready, is_terminating, secret_data
@@ -46,6 +47,8 @@ MAX_LISTING_AGE = timedelta(minutes=5)
 READER, PUBLIC_PREFIX = "reports", "/public/"
 #: The entry of `spec.clients` that asks for write access to a tenant's prefix.
 WRITER = "shop"
+#: The log entries that etcd writes by itself.
+_RAFT_ENTRIES = ("leader ", "publish ", "version ")
 
 
 class BrokenPromiseError(AssertionError):
@@ -106,8 +109,18 @@ class Promises:
             for instance in api_server.instances.values():
                 self._check_api_server(api_server, instance)
         self._check_one_writable_copy()
+        self._check_foreign_etcd()
         for tenant in TENANTS:
             self._check_controllers(tenant)
+
+    def _check_foreign_etcd(self) -> None:
+        """Promise 3: only a confirmed undelete changes an etcd that the operator does not run."""
+        foreign, etcd = self._world.foreign, self._world.etcd
+        for member in foreign.members:
+            written = Counter(entry for _, entry in member.data.log if not entry.startswith(_RAFT_ENTRIES))
+            unrequested = written - foreign.requested
+            require(3, not unrequested, f"nobody asked to write {sorted(unrequested)} to {member.name}")
+            require(3, member.name not in (*etcd.defragmented, *etcd.transfers), f"{member.name} got maintenance")
 
     def _check_controllers(self, tenant: str) -> None:
         """Promise 8: a selected controller never sees the data from both sides of a restore or a recovery."""
@@ -278,6 +291,10 @@ class Promises:
         confirmed_at, known_keys = self._ledger.key_restores[task.uid]
         require(3, self._world.now - confirmed_at < MAX_CONSENT_AGE, f"{key} was written days after the confirmation")
         require(7, key.startswith(f"{task.selection.prefix}/"), f"{key} was not selected")
+        if cluster_of(leader.name) == HOST:
+            require(3, HOST in self._ledger.undelete_allowed, f"{key} was written without allowUndelete")
+            require(3, write.value is not None and key not in leader.data.keys, f"{key} was not missing")
+            self._world.foreign.requested[f"put {key}"] += 1
         if write.value is None:
             require(3, task.replaces, f"{key} was deleted in the mode Missing")
             is_later = key in self._ledger.written_to[cluster_of(leader.name)] - known_keys
@@ -312,6 +329,9 @@ class Promises:
         require(6, is_scheduled, f"nobody asked to delete the stored backup {name}")
         lost = self._rolled_back_keys_only_in(deleted)
         require(6, not lost, f"{name} expired with the last copy of {_some(lost)}, which a rollback has lost")
+        others = (other.keys for other in self._world.bucket.intact_backups() if other is not deleted)
+        lost = self._world.foreign.lost_keys.intersection(deleted.keys).difference(*others)
+        require(6, not lost, f"{name} expired with the last copy of {_some(lost)}, which {HOST} has lost")
         if len(deleted.keys) * MIN_KEY_FRACTION < 10:
             return
         successors = [other for other in self._world.bucket.history if _can_replace(other, deleted)]
@@ -443,9 +463,10 @@ class Promises:
             require(2, is_recent or any(item.start <= start <= item.end for item in stored), f"{name} lacks {window}")
 
     def _check_selection(self, selected: Selection) -> None:
-        check = SelectionCheck(self._world, selected)
-        require(1, not (loss := check.find_lost_writes()), loss)
-        require(1, not (refusal := check.find_needless_refusal()), f"ordinary use was refused: {refusal}")
+        if selected.query.cluster.key.partition("/")[2] not in UNMANAGED:
+            check = SelectionCheck(self._world, selected)
+            require(1, not (loss := check.find_lost_writes()), loss)
+            require(1, not (refusal := check.find_needless_refusal()), f"ordinary use was refused: {refusal}")
         self._world.timelines.printed.update(candidates_in(selected.refusal))
         if time := selected.query.target.time:
             self._target_times[selected.backup, selected.revision].add(time)

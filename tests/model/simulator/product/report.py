@@ -25,6 +25,7 @@ from model.simulator.product.history import (
 )
 from model.simulator.product.mishaps import MISHAPS
 from model.simulator.product.operations import OPERATIONS
+from model.simulator.product.unmanaged import EVENTS, FOREIGN_EVENTS
 
 #: A feature or a pair is rare if it occurs in a smaller fraction of the histories. Each history chooses about two of
 #: the 153 pairs, so one in 75 is the most that all pairs can reach.
@@ -47,7 +48,8 @@ def _print_coverage(covered: Sequence[Coverage]) -> list[str]:
     """Print in how many histories each feature and each pair occurred. Return the rare ones."""
     features = Counter(name for coverage in covered for name in coverage.features)
     pairs = Counter(pair for coverage in covered for pair in coverage.pairs)
-    names = [*OPERATIONS, *FEATURES, *MISHAPS, CONSENT, LASTING_FAULTS, LATEST, CHOICE, ADVISED_RECOVERY]
+    mishaps = MISHAPS | EVENTS | FOREIGN_EVENTS
+    names = [*OPERATIONS, *FEATURES, *mishaps, CONSENT, LASTING_FAULTS, LATEST, CHOICE, ADVISED_RECOVERY]
     for name in names:
         print(f"{features[name]:6} {name}")
     print(f"\n{'':19}" + "".join(f"{number:4}" for number in range(1, len(OPERATIONS))))

@@ -13,6 +13,7 @@ from etcd_operator.core.continuous.segments import Span, from_milliseconds, time
 from etcd_operator.core.kube.timestamps import parse_timestamp
 from model.simulator.applied import live_puts
 from model.simulator.product.backup_store import ObjectStore, StoredBackup
+from model.simulator.product.foreign_etcd import MIRROR
 
 _NEVER = datetime.min.replace(tzinfo=UTC)
 
@@ -121,12 +122,12 @@ class Timelines:
 
 
 class Holdings:
-    """The intact backups and segments that the store has now."""
+    """The intact backups and segments that the store has now, except those of an EtcdCluster's UnmanagedEtcd."""
 
     def __init__(self, bucket: ObjectStore) -> None:
-        self._backups = list(bucket.intact_backups())
+        self._backups = [backup for backup in bucket.intact_backups() if backup.manifest.cluster != MIRROR]
         self._spans = sorted(bucket.intact_spans(), key=lambda span: span.first_revision)
-        self._markers = [name for name in bucket.segment_names() if name.endswith(".history")]
+        self._markers = [name for name in bucket.segment_names() if name.endswith(".history") and MIRROR not in name]
         entries = (*self._markers, *(entry for backup in self._backups for entry in backup.manifest.history))
         starts = (re.search(r"([0-9a-f]+)\.([0-9a-f]+)\.\d+[_/]timeline", entry) for entry in entries)
         #: The etcd cluster ID of each ID that the operator has given to a copy of the volumes.

@@ -14,6 +14,7 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.migration import EtcdMigration
 from etcd_operator.api.restore import EtcdRestore
 from etcd_operator.api.schedule import EtcdBackupSchedule
+from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.core.etcd.auth import Action, AuthChange
 from etcd_operator.core.kube.names import (
     ACKNOWLEDGE_STRAY_WRITES,
@@ -30,9 +31,18 @@ from model.simulator.issuer import Issuer
 from model.simulator.migration_pods import SOURCE_URL
 from model.simulator.product.api_servers import FOREIGN_ETCD
 from model.simulator.product.backup_store import IDENTITY_SUFFIX
+from model.simulator.product.foreign_etcd import HOST, MIRROR
 from model.simulator.product.ledger import RestoreIntent
 from model.simulator.product.selections import candidates_in
-from model.simulator.product.world import CLUSTERS, MIGRATION_TARGET, NEIGHBORS, TENANTS, ProductWorld, cluster_of
+from model.simulator.product.world import (
+    CLUSTERS,
+    MIGRATION_TARGET,
+    NEIGHBORS,
+    TENANTS,
+    UNMANAGED,
+    ProductWorld,
+    cluster_of,
+)
 from model.simulator.restores import Backup
 from model.simulator.store import Propagation
 from model.simulator.users import log_entry
@@ -57,6 +67,7 @@ _MODELS: Mapping[str, type[ApiModel]] = {
         EtcdKeyRestore,
         ApiServerBinding,
         EtcdMigration,
+        UnmanagedEtcd,
     )
 }
 
@@ -80,7 +91,7 @@ class User:
 
     def create(self, kind: str, name: str, spec: Manifest, annotations: Mapping[str, str] | None = None) -> bool:
         """Create an object with the defaults of its CRD. Return False if it exists or its namespace is terminating."""
-        namespace = cluster_of(name) if cluster_of(name) in TENANTS else CLUSTERS[cluster_of(name)]
+        namespace = cluster_of(name) if cluster_of(name) in TENANTS else (CLUSTERS | UNMANAGED)[cluster_of(name)]
         if self._store.get(kind, name) or is_terminating(self._store.get("Namespace", namespace)):
             return False
         metadata = {"name": name, "namespace": namespace, "annotations": dict(annotations or {})}
@@ -174,6 +185,8 @@ class User:
                 self._ledger.fewest_backups[cluster] = min(
                     keep_last, self._ledger.fewest_backups.get(cluster, keep_last)
                 )
+            case "UnmanagedEtcd" if raw["spec"]["allowUndelete"]:
+                self._ledger.undelete_allowed.add(name)
             case "EtcdRestore":
                 restore = EtcdRestore.model_validate(raw)
                 uid = (self._store.get("EtcdCluster", cluster) or {"metadata": {"uid": ""}})["metadata"]["uid"]
@@ -265,6 +278,17 @@ class User:
         """Return a typo, and the IDs that were confirmed for any object before the status showed this one."""
         return [_WRONG_ID, *(used for used in self._confirmed_ids if used != shown_id)]
 
+    # --- UnmanagedEtcds
+
+    def describe_foreign_etcd(self, name: str = HOST, **fields: Any) -> None:
+        self.create("UnmanagedEtcd", name, {"endpoints": self._world.foreign.urls, **fields})
+
+    def describe_as_unmanaged(self, cluster: str, **fields: Any) -> None:
+        """Create the UnmanagedEtcd `MIRROR` with the addresses and the root certificate of an EtcdCluster."""
+        urls = self._world.status("EtcdCluster", cluster)["endpoints"]["members"]
+        tls = {"tlsRef": {"name": f"{cluster}-client"}} if urls[0].startswith("https:") else {}
+        self.create("UnmanagedEtcd", MIRROR, {"endpoints": urls, **tls, **fields})
+
     # --- etcdctl
 
     def fill(self, cluster: str, keys: int) -> None:
@@ -319,7 +343,9 @@ class User:
         cluster = cluster_of(name)
         if kind == "EtcdRestore":
             self.record_choice(cluster, source)
-        self.create(kind, name, {"clusterRef": {"name": cluster}, **self._source_fields(cluster, source), **fields})
+        self.create(
+            kind, name, {"clusterRef": _reference_to(cluster), **self._source_fields(cluster, source), **fields}
+        )
 
     def roll_back(self, restore: str, name: str = "", **fields: Any) -> str:
         """Create the EtcdRestore that undoes another one, and return its name."""
@@ -450,7 +476,11 @@ class User:
         """Do what `kubectl etcd accept` does, and return the name of the EtcdBackup."""
         name, status = f"{cluster}-accept{self._store.version}", self._world.status("EtcdCluster", cluster)
         is_encrypted = "encryption" in self.specs.get(("EtcdBackupSchedule", f"{cluster}-auto"), {})
-        if EtcdClusterStatus.model_validate(status).is_available:
+        is_available = EtcdClusterStatus.model_validate(status).is_available
+        if cluster in UNMANAGED:
+            status = self._world.status("UnmanagedEtcd", cluster)
+            is_available = status.get("phase") in ("Ready", "Degraded")
+        if is_available:
             self.back_up(name, encrypted=is_encrypted, acceptClusterID=status["clusterID"], **fields)
         return name
 
@@ -475,7 +505,11 @@ def _field_set(patch: object) -> Manifest:
 
 def _backup_spec(name: str, *, encrypted: bool) -> Manifest:
     encryption = {"encryption": {"recipients": [RECIPIENT]}} if encrypted else {}
-    return {"clusterRef": {"name": cluster_of(name)}, "store": STORE, **encryption}
+    return {"clusterRef": _reference_to(cluster_of(name)), "store": STORE, **encryption}
+
+
+def _reference_to(name: str) -> Manifest:
+    return {"kind": "UnmanagedEtcd", "name": name} if name in UNMANAGED else {"name": name}
 
 
 def _with_defaults(raw: Manifest) -> Manifest:

@@ -1,4 +1,4 @@
-"""The whole product in one simulation: all controllers, four EtcdClusters, a store, two tenants, and a source etcd.
+"""The whole product in one simulation: all controllers, four EtcdClusters, a store, two tenants, and two other etcds.
 
 The store has one name space for each kind, so every object has a name that is unique across namespaces. The proxy and
 kubeadm targets are not simulated.
@@ -24,9 +24,11 @@ from model.simulator.product.backup_store import ObjectStore
 from model.simulator.product.continuous import Recorders
 from model.simulator.product.controller_manager import ControllerManager
 from model.simulator.product.downloads import Downloads
+from model.simulator.product.foreign_etcd import HOST, MIRROR, ForeignEtcd
 from model.simulator.product.jobs import Jobs
 from model.simulator.product.key_restores import KeyRestores
 from model.simulator.product.ledger import Ledger
+from model.simulator.product.monitors import Monitors
 from model.simulator.product.timelines import Timeline, Timelines
 from model.simulator.product.work_queue import WorkQueue
 from model.simulator.store import Store
@@ -34,6 +36,8 @@ from support.manifests import is_terminating
 
 #: The namespace of each EtcdCluster. Only `b` is the target of a migration.
 CLUSTERS = {"a": "ns", "b": "ns-b", "e": "ns", "f": "ns-b"}
+#: The namespace of each UnmanagedEtcd.
+UNMANAGED = {HOST: "ns", MIRROR: "ns"}
 #: The other EtcdCluster in each one's namespace. A binding's overrides name it.
 NEIGHBORS = {"a": "e", "e": "a", "b": "f", "f": "b"}
 MIGRATION_TARGET = "b"
@@ -90,6 +94,8 @@ class ProductWorld:
             # The checks in each site judge selections by what all sites have staged.
             self.kubernetes.backups.sources = production.kubernetes.backups.sources
         self.recorders = Recorders(self.kubernetes, self.bucket)
+        self.monitors = Monitors(self.store, self.etcd)
+        self.foreign = ForeignEtcd(self.etcd, self.recorders.compacted)
         self.downloads = Downloads(self.store, self.bucket)
         self.kubernetes.backups.download = self.downloads.stage
         self.key_restores = KeyRestores(self.kubernetes, self.bucket, self.downloads)
@@ -108,6 +114,7 @@ class ProductWorld:
         self.operator.new_etcd_client = partial(ClientWithSource, self.source)
         self.operator.backup_progress = self.jobs.progress
         self.operator.recorder_report = self.recorders.report
+        self.operator.monitor_report = self.monitors.report
         self.operator.last_id = site * _IDS_PER_SITE
         self.operator.restart()
         root_ca = {"name": ROOT_CA_CONFIG_MAP, "namespace": self.operator.context.settings.lease_namespace}
@@ -190,6 +197,7 @@ class ProductWorld:
             controller_manager.run()
         for observer in self.observers:
             observer()
+        self.monitors.run()
         self.recorders.run()
         self.jobs.run()
         if self.has_cleaner:
@@ -247,6 +255,9 @@ class ProductWorld:
 
     def write(self, cluster: str) -> bool:
         """Write one key as the cluster's application, and return whether etcd acknowledged it."""
+        if cluster == HOST:
+            self.foreign.fill(1)
+            return self.foreign.leader is not None
         if self.store.get("Secret", f"{cluster}-client") is None:
             return False
         return any(self._put(process, "/app/") for process in self.kubernetes.service_backends(cluster))
