@@ -9,7 +9,7 @@ from etcd_operator.controllers.unmanaged.plan import plan_monitor
 from etcd_operator.controllers.unmanaged.state import Observation
 from etcd_operator.controllers.unmanaged.status import build_status, status_events
 from etcd_operator.core.kube.conditions import has_changed
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import DIVERGED_TIMELINE, Manifest
 from etcd_operator.runtime.controller import BaseController, Context, Memory, Priority, RejectedError, Result
 from etcd_operator.runtime.executor import HelperExecutor
 
@@ -18,20 +18,21 @@ POLL_SECONDS, STARTUP_POLL_SECONDS = 15.0, 2.0
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class _BackupRevision:
-    """A revision that etcd had reached on a timeline by the monotonic time `known_at`."""
+class _Evidence:
+    """The highest revision of a timeline's backups, and whether its recorder has found another history."""
 
     timeline_id: str | None = None
     revision: int = 0
-    known_at: float = 0.0
+    has_diverged: bool = False
 
 
 @dataclass(kw_only=True, slots=True)
 class UnmanagedMemory(Memory):
-    """Adds the monotonic time since which the monitor has had no report, and the revision of the backups."""
+    """Adds the monotonic times since which the monitor has had no report, and since which `evidence` is known."""
 
     silent_since: float | None = None
-    backups: _BackupRevision = _BackupRevision()
+    evidence: _Evidence = _Evidence()
+    evidence_since: float = 0.0
 
 
 class UnmanagedEtcdController(BaseController[UnmanagedMemory]):
@@ -66,17 +67,23 @@ class UnmanagedEtcdController(BaseController[UnmanagedMemory]):
 
     async def _observe(self, memory: UnmanagedMemory, reader: Reader, raw: Manifest) -> Observation:
         etcd, now = UnmanagedEtcd.model_validate(raw), self._clock.monotonic()
-        revision = highest_backup_revision(self._cache, etcd)
-        if (memory.backups.timeline_id, memory.backups.revision) != (etcd.status.timeline_id, revision):
-            memory.backups = _BackupRevision(timeline_id=etcd.status.timeline_id, revision=revision, known_at=now)
+        evidence = _Evidence(
+            timeline_id=etcd.status.timeline_id,
+            revision=highest_backup_revision(self._cache, etcd),
+            has_diverged=etcd.metadata.annotations.get(DIVERGED_TIMELINE, "") == etcd.status.timeline_id,
+        )
+        if evidence != memory.evidence:
+            memory.evidence = evidence
+            memory.evidence_since = now
         observed = await observe(self._context, reader, etcd, self._fetch_report, self._clock.now())
         if observed.report is None:
             memory.silent_since = now if memory.silent_since is None else memory.silent_since
             return replace(observed, silent_seconds=now - memory.silent_since)
         memory.silent_since = None
-        # A check from before the backup has a lower revision on a healthy cluster too.
-        is_later_check = observed.report.age_seconds < now - memory.backups.known_at
-        return replace(observed, backup_revision=revision if is_later_check else 0)
+        # An earlier check has a lower revision on a healthy cluster too, and lacks the identity of replaced data.
+        if observed.report.age_seconds >= now - memory.evidence_since:
+            return observed
+        return replace(observed, backup_revision=evidence.revision, has_diverged=evidence.has_diverged)
 
 
 def _next_poll(phase: str | None) -> Result:

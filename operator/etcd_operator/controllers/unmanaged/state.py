@@ -12,7 +12,6 @@ from etcd_operator.api.unmanaged import UnmanagedEtcd
 from etcd_operator.core.backup.restore_history import TimelineStart, timeline_starts
 from etcd_operator.core.helper.monitor import EtcdFacts, MonitorReport
 from etcd_operator.core.kube.compare import digest
-from etcd_operator.core.kube.names import DIVERGED_TIMELINE
 from etcd_operator.core.kube.views import Pod, Workload
 from etcd_operator.core.kube.warning_events import WarningEvent
 
@@ -27,6 +26,7 @@ class Observation:
         report: The latest finished check of the present spec, or None if no pod has one.
         silent_seconds: For how long there has been no such report.
         backup_revision: The highest revision of the present timeline's EtcdBackups from before that check, or 0.
+        has_diverged: The recorder has found another history on that timeline before that check.
         has_namesake: An EtcdCluster has the same name.
     """
 
@@ -40,6 +40,7 @@ class Observation:
     report: MonitorReport | None = None
     silent_seconds: float = 0.0
     backup_revision: int = 0
+    has_diverged: bool = False
     has_namesake: bool = False
 
 
@@ -70,6 +71,6 @@ def _describe_other_data(observed: Observation, facts: EtcdFacts) -> str:
         return "The namespace kube-system in etcd has a new UID, as after a reinstall."
     if facts.revision < observed.backup_revision:
         return f"etcd is behind revision {observed.backup_revision} of a backup."
-    if observed.etcd.metadata.annotations.get(DIVERGED_TIMELINE) == status.timeline_id:
+    if observed.has_diverged:
         return "etcd no longer has the last write that continuous backup has stored."
     return ""
