@@ -1,7 +1,7 @@
 """Reads an UnmanagedEtcd's monitor and its report. Never contacts etcd."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from datetime import datetime
 
 from pydantic import TypeAdapter
@@ -15,9 +15,11 @@ from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.clients.progress import fetch_json
 from etcd_operator.controllers.unmanaged.resources import connection_digest, monitor_name, monitor_selector
 from etcd_operator.controllers.unmanaged.state import Observation
+from etcd_operator.core.backup.restore_history import TimelineStart, split_history, timeline_starts
 from etcd_operator.core.helper.monitor import MonitorReport, UnmanagedReason
 from etcd_operator.core.helper.pod import Purpose, task_of
 from etcd_operator.core.helper.status import has_started
+from etcd_operator.core.kube.names import RESTORE_HISTORY
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.runtime.controller import Context
 
@@ -53,17 +55,27 @@ async def observe(
         pod=pods[-1] if pods else None,
         warnings=tuple(await list_warnings(context.kube, namespace, pods[-1], None)) if is_stuck else (),
         report=report,
+        backup_timelines=() if etcd.status.timeline_id else _backup_timelines(context.cache, etcd),
         has_namesake=await context.cache.get(ETCDCLUSTERS, namespace, name) is not None,
     )
 
 
 def highest_backup_revision(cache: WatchCache, etcd: UnmanagedEtcd) -> int:
     """Return the highest revision that a quorum has confirmed for an EtcdBackup of the present timeline, or 0."""
-    namespace = etcd.metadata.namespace
-    entries = cache.find(ETCDBACKUPS, namespace, cluster_term((namespace, etcd.metadata.name)))
-    statuses = (KubeObject(entry.parse()).status for entry in entries if entry.content)
+    statuses = (backup.status for backup in _stored_backups(cache, etcd))
     own = (status for status in statuses if status.get("timelineID", "") == etcd.status.timeline_id)
     return max((status["revision"] for status in own if "warning" not in status), default=0)
+
+
+def _backup_timelines(cache: WatchCache, etcd: UnmanagedEtcd) -> tuple[TimelineStart, ...]:
+    newest = max(_stored_backups(cache, etcd), key=lambda backup: backup.created_at, default=None)
+    return tuple(timeline_starts(split_history(newest.annotations.get(RESTORE_HISTORY, "")))) if newest else ()
+
+
+def _stored_backups(cache: WatchCache, etcd: UnmanagedEtcd) -> Iterator[KubeObject]:
+    namespace = etcd.metadata.namespace
+    entries = cache.find(ETCDBACKUPS, namespace, cluster_term((namespace, etcd.metadata.name)))
+    return (KubeObject(entry.parse()) for entry in entries if entry.content)
 
 
 async def fetch_report(address: str) -> MonitorReport | None:

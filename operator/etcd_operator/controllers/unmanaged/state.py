@@ -4,6 +4,7 @@ A reinstall or a manual restore can keep the etcd cluster ID, which follows from
 EtcdCluster, evidence of other data starts a timeline. Without evidence, the timeline continues.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -27,6 +28,7 @@ class Observation:
         silent_seconds: For how long there has been no such report.
         backup_revision: The highest revision of the present timeline's EtcdBackups from before that check, or 0.
         has_diverged: The recorder has found another history on that timeline before that check.
+        backup_timelines: Until the status has a timeline, those in the history of the newest EtcdBackup.
         has_namesake: An EtcdCluster has the same name.
     """
 
@@ -41,6 +43,7 @@ class Observation:
     silent_seconds: float = 0.0
     backup_revision: int = 0
     has_diverged: bool = False
+    backup_timelines: tuple[TimelineStart, ...] = ()
     has_namesake: bool = False
 
 
@@ -52,10 +55,19 @@ def find_new_timeline(observed: Observation, facts: EtcdFacts) -> tuple[Timeline
         return None
     # An object that is deleted and applied again gets the same ID, and so continues its timeline.
     timeline_id = digest({"name": [metadata.namespace, metadata.name], "data": [facts.cluster_id, facts.data_id]})
+    if not earlier and (resumed := _find_successor(observed.backup_timelines, timeline_id, facts)):
+        return resumed, ""
     if earlier and (not _has_other_identity(observed, facts) or timeline_id in (item.timeline_id for item in earlier)):
-        timeline_id = digest({"uid": metadata.uid, "after": earlier[-1].timeline_id})
+        # A restore can rewind this object too. The time keeps a second restore from getting the same ID.
+        timeline_id = digest({"at": observed.at.isoformat(), "after": earlier[-1].timeline_id})
     time = max((observed.at, *(start.time + timedelta(seconds=1) for start in earlier)))
     return TimelineStart(timeline_id=timeline_id, cluster_id=facts.cluster_id, time=time), cause
+
+
+def _find_successor(starts: Sequence[TimelineStart], timeline_id: str, facts: EtcdFacts) -> TimelineStart | None:
+    """Return the last timeline of this etcd cluster if a restore with the same identity has ended `timeline_id`."""
+    own = [start for start in starts if start.cluster_id == facts.cluster_id]
+    return own[-1] if any(start.timeline_id == timeline_id for start in own[:-1]) else None
 
 
 def _has_other_identity(observed: Observation, facts: EtcdFacts) -> bool:
