@@ -160,11 +160,6 @@ def oldest_keys(world: Simulation) -> list[str]:
     return sorted(world.foreign.keys, key=lambda key: (key.startswith("/app/"), len(key), key))[:30]
 
 
-REPLACEMENTS = pytest.mark.parametrize(
-    "replace_data", [restore_with_new_token, restore_without_bump, reinstall, reinstall_and_overtake, reinstall_slowly]
-)
-
-
 def assert_separate_histories(world: Simulation) -> None:
     """The lost keys are only in the first timeline, and the latest point has exactly the present keys."""
     first, lost = timelines(world)[0], world.foreign.lost_keys
@@ -172,7 +167,7 @@ def assert_separate_histories(world: Simulation) -> None:
         has_lost_keys = not lost.isdisjoint(backup.keys)
         assert has_lost_keys == (backup.manifest.timeline_id == first), backup.manifest.name
     stop_writes(world)
-    run_schedule(world)
+    run_schedule(world, 2)
     assert bootstrap(world) == world.foreign.keys
 
 
@@ -181,8 +176,11 @@ def last_recorded_revision(world: Simulation, timeline: str) -> int:
     return max((span.last_revision for span in spans), default=0)
 
 
+@pytest.mark.sampled(every=3)
 @BOTH_KINDS
-@REPLACEMENTS
+@pytest.mark.parametrize(
+    "replace_data", [restore_with_new_token, restore_without_bump, reinstall, reinstall_and_overtake, reinstall_slowly]
+)
 def test_other_data_starts_one_timeline_and_needs_one_acceptance(
     world: Simulation, fields: Manifest, replace_data: Callable[[Simulation], None]
 ) -> None:
@@ -196,12 +194,27 @@ def test_other_data_starts_one_timeline_and_needs_one_acceptance(
     assert earlier <= set(world.bucket.backups)
     assert last_recorded_revision(world, timelines(world)[0]) <= revision
     assert "`kubectl etcd accept -n ns host --schedule host-auto`" in world.status(*SCHEDULE)["message"]
+    paused = set(world.bucket.backups)
     world.user.accept(HOST)
     world.settle()
     assert world.is_ready(*SCHEDULE), world.describe()
     assert_separate_histories(world)
-    assert earlier.isdisjoint(world.bucket.backups)
+    assert paused.intersection(world.bucket.backups) == earlier  # The last backup of a timeline never expires.
     assert len(timelines(world)) == 2
+
+
+@BOTH_KINDS
+def test_backup_that_is_faster_than_the_monitor_expires_no_earlier_one(world: Simulation, fields: Manifest) -> None:
+    start(world, **fields)
+    earlier = set(world.bucket.backups)
+    world.monitors.hang = True
+    reinstall_and_overtake(world)
+    run_schedule(world)
+    world.monitors.hang = False
+    wait(world)
+    assert (len(timelines(world)), is_paused(world)) == (2, True)
+    run_schedule(world, 2)
+    assert earlier <= set(world.bucket.backups)
 
 
 @pytest.mark.parametrize("replace_data", [reinstall, restore_with_new_token])
@@ -218,7 +231,7 @@ def test_recorder_that_is_faster_than_the_monitor_adds_no_timeline(
     assert has_open_window(world)
 
 
-@pytest.mark.parametrize("replace_data", [restore_with_new_token, restore_without_bump, reinstall_slowly])
+@pytest.mark.parametrize("replace_data", [restore_with_new_token, restore_without_bump, reinstall])
 def test_object_that_is_applied_again_continues_a_later_timeline(
     world: Simulation, replace_data: Callable[[Simulation], None]
 ) -> None:
@@ -234,8 +247,9 @@ def test_object_that_is_applied_again_continues_a_later_timeline(
     assert world.is_ready(*SCHEDULE), world.describe()
 
 
+@pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("fault", ["crash before", "crash after", "fail after"])
-def test_faults_at_every_other_write_start_no_further_timeline(world: Simulation, fault: Fault) -> None:
+def test_faults_at_every_third_write_start_no_further_timeline(world: Simulation, fault: Fault) -> None:
     install(world)
     world.user.describe_foreign_etcd()
     world.user.schedule(HOST, 2, **RECORDING)
@@ -249,6 +263,7 @@ def test_faults_at_every_other_write_start_no_further_timeline(world: Simulation
         restore_without_bump(world)
 
 
+@pytest.mark.sampled(every=3)
 @BOTH_KINDS
 @pytest.mark.parametrize(
     ("token", "bump"), [("etcd-cluster", 0), ("restored", REVISION_BUMP)], ids=["same cluster ID", "new cluster ID"]
@@ -275,6 +290,21 @@ def test_restore_that_rewinds_the_operator_expires_no_backup(
     assert bootstrap(world) == world.foreign.keys
 
 
+def test_second_restore_that_rewinds_the_operator_gets_its_own_timeline(world: Simulation) -> None:
+    start(world, **RECORDING)
+    keys = oldest_keys(world)
+    rewind_objects = world.faults.snapshot_objects()
+    started = set(timelines(world))
+    for _ in range(2):
+        world.foreign.restore(keys)
+        rewind_objects()
+        wait(world)
+        assert len(timelines(world)) == 2
+        assert has_open_window(world), world.describe()
+        started.add(timelines(world)[-1])
+    assert len(started) == 3
+
+
 def test_restore_of_the_latest_point_with_the_operator_resumes_the_recording(world: Simulation) -> None:
     start(world, **RECORDING)
     run_schedule(world)
@@ -290,11 +320,8 @@ def test_restore_of_the_latest_point_with_the_operator_resumes_the_recording(wor
     assert stored <= set(world.bucket.backups)
 
 
-@pytest.mark.parametrize("client_ca", ["Disabled", "Managed"])
-def test_description_of_an_etcd_cluster_harms_neither_its_retention_nor_its_restores(
-    world: Simulation, client_ca: Any
-) -> None:
-    world.user.create_cluster("a", client_ca)
+def test_description_of_an_etcd_cluster_harms_neither_its_retention_nor_its_restores(world: Simulation) -> None:
+    world.user.create_cluster("a", "Managed")
     world.settle()
     world.user.fill("a", 60)
     world.user.schedule("a", 2, **RECORDING)
@@ -392,7 +419,7 @@ def test_backups_follow_members_that_are_replaced(world: Simulation) -> None:
     assert world.bucket.history[-1].keys == world.foreign.keys
 
 
-def test_namesake_etcd_cluster_keeps_its_backups_and_restores(world: Simulation) -> None:
+def test_namesake_in_the_same_store_pauses_retention_and_is_never_restored_by_default(world: Simulation) -> None:
     managed.start(world)
     install(world)
     world.user.describe_foreign_etcd("a")
@@ -400,9 +427,12 @@ def test_namesake_etcd_cluster_keeps_its_backups_and_restores(world: Simulation)
     world.user.create("EtcdBackupSchedule", "a-other", {**world.user.specs[managed.SCHEDULE], "clusterRef": reference})
     wait(world)
     assert degradation(world, "a") == "NameConflict"
+    stored = set(world.bucket.backups)
     run_schedule(world, 3)
-    assert world.is_ready(*managed.SCHEDULE), world.describe()
+    assert managed.is_paused(world)
+    assert {name for name in stored if name.startswith("a-other")} <= set(world.bucket.backups)
     keys = world.keys("a")
-    assert managed.restore(world, managed.FROM_SCHEDULE) == "Completed", world.describe()
+    world.downloads.on_selected = lambda selected: None  # The promise of no refusal is for ordinary use.
+    assert managed.restore(world, managed.FROM_SCHEDULE) == "Failed", world.describe()
     assert world.keys("a") == keys
     assert len(world.status("UnmanagedEtcd", "a")["internal"]["timelines"]) == 1

@@ -45,6 +45,8 @@ def _restore_by_hand(scene: Scene) -> None:
 
 
 def _reinstall(scene: Scene) -> None:
+    """The cluster ID stays the same, so only a working monitor can tell that the data is new."""
+    scene.world.monitors.hang = False
     scene.world.foreign.install()
     scene.world.foreign.fill(scene.random.choice([10, 100]))
 
