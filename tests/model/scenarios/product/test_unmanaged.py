@@ -209,7 +209,8 @@ def test_backup_that_is_faster_than_the_monitor_expires_no_earlier_one(world: Si
     earlier = set(world.bucket.backups)
     world.monitors.hang = True
     reinstall_and_overtake(world)
-    run_schedule(world)
+    world.wait_for_scheduled_backups(1)
+    assert len(world.bucket.backups) > len(earlier)
     world.monitors.hang = False
     wait(world)
     assert (len(timelines(world)), is_paused(world)) == (2, True)

@@ -57,7 +57,7 @@ def _undelete(scene: Scene) -> None:
     world.user.delete("EtcdKeyRestore", UNDELETE)
     world.run(2)
     world.user.restore_keys(UNDELETE, {"backupRef": {"name": f"{HOST}-manual"}})
-    world.run(6)
+    world.run(10)
     if scene.chance(0.8):
         world.user.confirm_key_restore(UNDELETE)
 
