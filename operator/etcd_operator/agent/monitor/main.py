@@ -39,7 +39,9 @@ async def check(task: MonitorTask, client: EtcdClient) -> MonitorReport:
     report = await _check_etcd(task, client, credentials)
     with suppress(PKIError):
         if credentials.tls.cert:
-            return replace(report, certificate_expiry=int(inspect(credentials.tls.cert).not_after.timestamp()))
+            certificate = inspect(credentials.tls.cert)
+            start, expiry = int(certificate.not_before.timestamp()), int(certificate.not_after.timestamp())
+            return replace(report, certificate_start=start, certificate_expiry=expiry)
     return report
 
 

@@ -101,17 +101,19 @@ async def read_known_cluster(reader: Reader, namespace: str, reference: EtcdRefe
     """Read the timeline ID and restore history from the cluster and its EtcdBackups."""
     cluster, name = await read_cluster(reader, namespace, reference), reference.name
     status = cluster.status if cluster else None
-    return known_cluster_of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, name))
+    return known_cluster_of(f"{namespace}/{name}", status, await read_acceptances(reader, namespace, reference))
 
 
-async def read_acceptances(reader: Reader, namespace: str, cluster: str, store: Store | None = None) -> tuple[str, ...]:
+async def read_acceptances(
+    reader: Reader, namespace: str, cluster: EtcdReference, store: Store | None = None
+) -> tuple[str, ...]:
     """Return the history entries for the acceptances that the cluster's EtcdBackups record.
 
     With `store`, only the backups that are complete in that store count.
     """
 
     def entries_of(manifest: Manifest) -> tuple[str, ...] | None:
-        if manifest["spec"]["clusterRef"]["name"] != cluster:
+        if EtcdReference.model_validate(manifest["spec"]["clusterRef"]) != cluster:
             return None
         backup = EtcdBackup.model_validate(manifest)
         if store and (backup.status.phase != "Completed" or store_identity(backup.spec.store) != store_identity(store)):

@@ -58,7 +58,7 @@ class Observer:
 
     async def _with_earlier_backups(self, observed: Observation) -> Observation:
         """Add what a new Job takes from the cluster's other EtcdBackups. A restore does not wait for a listing."""
-        metadata, cluster = observed.backup.metadata, observed.backup.spec.cluster_ref.name
+        metadata, cluster = observed.backup.metadata, observed.backup.spec.cluster_ref
         accepted = await read_acceptances(self._cache, metadata.namespace, cluster, observed.backup.spec.store)
         siblings = [] if SAFETY_SNAPSHOT_LABEL in metadata.labels else await self._list_siblings(observed.backup)
         fingerprints = [presence.fingerprint for _, presence in sorted(siblings, key=lambda item: item[1].since)]

@@ -209,7 +209,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         """During a pause, read and follow all EtcdBackups of the namespace. An acceptance is a manual backup."""
         if not find_pause(observed):
             return observed
-        namespace, cluster = memory.key.namespace, observed.schedule.spec.cluster_ref.name
+        namespace, cluster = memory.key.namespace, observed.schedule.spec.cluster_ref
         self._set_dependencies(memory, *memory.dependencies, _any_backup(namespace))
         accepted = await read_acceptances(reader, namespace, cluster, observed.schedule.spec.store)
         return replace(observed, accepted=accepted)

@@ -144,7 +144,7 @@ def _find_degradation(observed: Observation, status: UnmanagedEtcdStatus) -> Pro
     if status.alarms:
         message = f"etcd has the alarm {list_names(status.alarms)}. Remove its cause, and run etcdctl alarm disarm."
         return Problem(reason=UnmanagedReason.ALARM, message=message)
-    if expiry and expiry - observed.at < CERTIFICATE_WARNING_PERIOD and etcd.spec.tls_ref:
+    if expiry and expiry - observed.at < _warning_period(observed.report) and etcd.spec.tls_ref:
         verb = "expired" if expiry < observed.at else "expires"
         message = f"The client certificate {verb} at {timestamp(expiry)}. Renew it in Secret {etcd.spec.tls_ref.name}."
         return Problem(reason=UnmanagedReason.CERTIFICATE_EXPIRING, message=message)
@@ -160,6 +160,13 @@ def _find_degradation(observed: Observation, status: UnmanagedEtcdStatus) -> Pro
         )
         return Problem(reason=UnmanagedReason.NAME_CONFLICT, message=message)
     return None
+
+
+def _warning_period(report: MonitorReport | None) -> timedelta:
+    """A certificate that is renewed often must not always warn. cert-manager renews with a third of the time left."""
+    if report is None or report.certificate_expiry is None:
+        return timedelta()
+    return min(CERTIFICATE_WARNING_PERIOD, timedelta(seconds=report.certificate_expiry - report.certificate_start) / 4)
 
 
 def _phase(ready: ConditionState, *, is_degraded: bool) -> str:

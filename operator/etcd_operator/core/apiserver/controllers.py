@@ -31,12 +31,12 @@ _KUBEADM_COMMAND = (
 _HOSTED_COMMAND = (
     "In a hosted control plane, run `kubectl scale -n NAMESPACE deploy/NAME --replicas=0` for each, and later scale up."
 )
-#: For an undelete. The operator can run in the cluster of that etcd, where no pod starts without the controllers.
+#: For an undelete. The operator can run in the cluster of that etcd, where no pod starts without the scheduler.
 UNMANAGED_RESTART_ADVICE = (
-    "The operator cannot restart kube-controller-manager, whose garbage collector can delete restored objects. Restart"
-    " it before the keys are written, or now if they already are. Do not leave it or kube-scheduler stopped: the pod"
-    " that writes the keys may need them. With kubeadm, run `crictl stop $(crictl ps -q --name"
-    " kube-controller-manager)` on each control plane node."
+    "The operator cannot restart kube-controller-manager, whose garbage collector can delete restored objects. Stop it"
+    " before the keys are written, and start it afterward. If they already are, restart it now. Keep kube-scheduler"
+    " running, because a pod writes the keys. With kubeadm, run `mv /etc/kubernetes/manifests/"
+    "kube-controller-manager.yaml /etc/kubernetes/` on each control plane node, and later move the file back."
 )
 
 

@@ -87,11 +87,12 @@ class MonitorReport:
 
     Attributes:
         age_seconds: The time since the check began. Unlike a timestamp, it does not depend on the node's clock.
-        certificate_expiry: In Unix seconds, or None without a client certificate.
+        certificate_start, certificate_expiry: In Unix seconds. The expiry is None without a client certificate.
     """
 
     age_seconds: float = 0.0
     facts: EtcdFacts | None = None
     reason: UnmanagedReason = UnmanagedReason.AS_EXPECTED
     message: str = ""
+    certificate_start: int = 0
     certificate_expiry: int | None = None
