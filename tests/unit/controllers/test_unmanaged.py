@@ -109,6 +109,12 @@ def test_certificate_expiry_is_announced(remaining: timedelta, text: str) -> Non
     assert text in (status.message or "")
 
 
+def test_short_lived_certificate_does_not_always_warn() -> None:
+    start, expiry = (int((NOW + timedelta(days=days)).timestamp()) for days in (-14, 7))
+    report = replace(report_with(), certificate_start=start, certificate_expiry=expiry)
+    assert build_status(after_first_check(report=report)).phase == "Ready"
+
+
 def test_expired_certificate_is_named_when_etcd_rejects_it() -> None:
     report = MonitorReport(reason=UnmanagedReason.INVALID_CREDENTIALS, certificate_expiry=int(NOW.timestamp()) - 1)
     status = build_status(after_first_check(report=report))

@@ -1,6 +1,7 @@
 """Check an UnmanagedEtcd until the pod is stopped, and serve the result. No check changes a key, lease or alarm."""
 
 import asyncio
+import hashlib
 import os
 import time
 from collections.abc import Sequence
@@ -22,7 +23,6 @@ from etcd_operator.core.helper.monitor import EtcdFacts, MonitorReport, MonitorT
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
 from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, SYSTEM_NAMESPACE_KEY, range_of_key
 from etcd_operator.core.keyspace.objects import read_object
-from etcd_operator.core.kube.compare import digest
 from etcd_operator.core.pki.inspection import PKIError, inspect
 
 CHECK_SECONDS: Final = 10.0
@@ -76,7 +76,7 @@ async def _inspect(
     namespace = read_object(page.pairs[0].value) if page.pairs else None
     others = [other for other in advertised_urls(given, members) if other not in answers]
     answers = {**answers, **await read_statuses(client, credentials, others)}
-    data_id = digest({"uid": namespace.uid}) if namespace else ""
+    data_id = hashlib.sha256(namespace.uid.encode()).hexdigest()[:16] if namespace else ""
     return assessment.collect_facts(answers, members, revision=page.revision, data_id=data_id)
 
 
