@@ -176,5 +176,5 @@ def test_undelete_in_an_unmanaged_etcd_advises_a_restart_only_for_kubernetes_obj
     spec = {"clusterRef": {"kind": "UnmanagedEtcd", "name": "a"}, "mode": "Missing"}
     observed = observe(spec=spec, status={"preview": {"id": "id", "revision": 9, "apiServerPrefix": prefix}})
     warning = plan_key_restore(observed).warning or ""
-    assert ("Restart it before the keys are written" in warning) == bool(prefix)
+    assert ("Keep kube-scheduler running" in warning) == bool(prefix)
     assert "Stop kube-controller-manager" not in warning
