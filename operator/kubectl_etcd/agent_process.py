@@ -119,8 +119,10 @@ def link_identity(identity_file: Path, folder: Path) -> dict[str, str]:
     Raises:
         CommandError: The file has no private key.
     """
-    if not (identity_file.is_file() and parse_identities([identity_file.read_bytes()])):
-        raise CommandError(f"{identity_file} is not a file with an age private key, as age-keygen writes it.")
+    if not identity_file.is_file():
+        raise CommandError(f"{identity_file} does not exist, or is not a regular file.")
+    if not parse_identities([identity_file.read_bytes()]):
+        raise CommandError(f"{identity_file} has no age private key. Pass the file that age-keygen wrote.")
     folder.mkdir()
     (folder / "key").symlink_to(identity_file.resolve())
     return {IDENTITY_VARIABLE: json.dumps({"folder": str(folder), "secret": identity_file.name})}

@@ -346,7 +346,9 @@ def get(
     identity_file: IdentityFile = None,
     source_file: FromFile = None,
     show_secrets: ShowSecrets = False,
-    show_managed_fields: Annotated[bool, Option("--show-managed-fields", help="Print managedFields.")] = False,
+    show_managed_fields: Annotated[
+        bool, Option("--show-managed-fields", help="Print managedFields and the last-applied annotation.")
+    ] = False,
     output: Format = None,
 ) -> None:
     """Print objects or keys as they were at a point in time.

@@ -316,6 +316,17 @@ async def test_yaml_piped_to_kubectl_undoes_a_change_and_a_deletion(guest: Guest
     await check_undone_by("create")
 
 
+async def test_manifest_can_be_applied_again_after_an_undo(guest: Guest) -> None:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    metadata = {"name": "data", "namespace": "shop"}
+    manifest = json.dumps({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec})
+    assert (await guest.pipe_to_kubectl("apply", manifest)).returncode == 0
+    await guest.request("PATCH", f"{SHOP}/persistentvolumeclaims/data", {"spec": {"volumeName": "bound"}})
+    for verb, text in (("replace", await guest.read("get", "pvc/data", "-oyaml")), ("apply", manifest)):
+        result = await guest.pipe_to_kubectl(verb, text)
+        assert result.returncode == 0, result.stderr
+
+
 async def test_masked_secret_is_rejected_by_the_api_server(guest: Guest) -> None:
     secret = await guest.create(SECRET, "token", {"stringData": {"password": "hunter2"}})
     text = await guest.read("get", "secret/token", "-oyaml")

@@ -15,7 +15,7 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import open_database
 from kubectl_etcd.model.arguments import Output, ReadOptions
 from kubectl_etcd.model.past.listing import check_matches, describe_position, values_document, values_view
-from kubectl_etcd.model.past.values import SECRETS_NOTE, Value, hide_secret, without_managed_fields
+from kubectl_etcd.model.past.values import SECRETS_NOTE, Value, hide_secret, without_bookkeeping
 
 
 def show_values(
@@ -35,7 +35,7 @@ def show_values(
         print(terminal.render(values_view(values)))
         return
     if not show_managed_fields:
-        values = list(map(without_managed_fields, values))
+        values = list(map(without_bookkeeping, values))
     if not show_secrets and any(value.is_secret for value in values):
         values = list(map(hide_secret, values))
         terminal.note(SECRETS_NOTE)

@@ -1,5 +1,6 @@
 """`kubectl etcd history`."""
 
+import shlex
 from collections.abc import Generator
 from contextlib import closing
 from datetime import UTC, datetime
@@ -12,7 +13,7 @@ from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands.reading import read_messages
 from kubectl_etcd.files import open_database
-from kubectl_etcd.model.arguments import Output, ReadOptions
+from kubectl_etcd.model.arguments import Output, ReadOptions, format_flags
 from kubectl_etcd.model.past.activity_view import activity_view
 from kubectl_etcd.model.past.changes import ChangeTracker
 from kubectl_etcd.model.past.changes_view import describe_result, entry_document, entry_view
@@ -21,15 +22,24 @@ from kubectl_etcd.model.past.changes_view import describe_result, entry_document
 def show_activity(
     kubectl: Kubectl, options: ReadOptions, selection: Selection, *, since: datetime | None, output: Output | None
 ) -> None:
-    with closing(
-        read_messages(kubectl, options, ReadTask(view="activity", selection=selection, since=since))
-    ) as messages:
+    task = ReadTask(view="activity", selection=selection, since=since)
+    with closing(read_messages(kubectl, options, task)) as messages:
         (activity,) = messages
     assert isinstance(activity, Activity)
     if output:
         print(terminal.serialize(as_document(activity), output))
     else:
-        print(terminal.render(activity_view(activity, datetime.now(UTC))))
+        print(terminal.render(activity_view(activity, _undelete_command(kubectl, options), datetime.now(UTC))))
+
+
+def _undelete_command(kubectl: Kubectl, options: ReadOptions) -> str:
+    """Return the start of an undelete from the same store, or "" without Kubernetes."""
+    if options.cluster is None:
+        return ""
+    data = options.data
+    flags = {"--schedule": data.schedule, "--store": str(data.store or ""), "--identity-secret": data.identity_secret}
+    words = shlex.join([options.cluster, *format_flags(flags)])
+    return f"kubectl etcd undelete {kubectl.scope(kubectl.current_namespace())} {words}"
 
 
 def show_changes(

@@ -77,8 +77,16 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
         except AgentFailedError as error:
             if error.code != ErrorCode.DECRYPTION_KEY_MISSING:
                 raise
-            holder = "--identity-secret with a Secret" if options.cluster else "--identity-file with a file"
-            raise CommandError(sentences(str(error), f"Pass {holder} that has the age private key.")) from None
+            raise CommandError(sentences(str(error), _advise_on_key(options))) from None
+
+
+def _advise_on_key(options: ReadOptions) -> str:
+    if options.identity_file:
+        return f"{options.identity_file} has another key. Pass --identity-file with the right one."
+    if secret := options.data.identity_secret:
+        return f"Check that Secret {secret} exists in the cluster's namespace, and has the right key."
+    holder = "--identity-secret with a Secret" if options.cluster else "--identity-file with a file"
+    return f"Pass {holder} that has the age private key."
 
 
 def read_member(kubectl: Kubectl, cluster: EtcdCluster) -> Generator[Message, None, None]:
@@ -126,7 +134,13 @@ def _run_in_pod(cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task
     assert options.cluster is not None
     data, inventory = options.data, read_inventory(kubectl)
     cluster = next((item for item in inventory.clusters if item.metadata.name == options.cluster), None)
-    place = read_place(kubectl, data.schedule, data.store) or default_place(inventory, options.cluster, data.backup)
+    place = read_place(kubectl, data.schedule, data.store)
+    if not (place or cluster or inventory.schedules_of(options.cluster) or inventory.backups_of(options.cluster)):
+        raise CommandError(
+            f"Cluster {options.cluster} was not found in namespace {inventory.namespace}. The flag -n is for the "
+            "cluster, and --kube-namespace for the objects in it. If the cluster was deleted, pass --store."
+        )
+    place = place or default_place(inventory, options.cluster, data.backup)
     known = inventory.query(place, options.cluster, command="")
     query = replace(task.query, cluster=known.cluster, schedule=known.schedule)
     task = replace(task, query=query, known_prefixes=known_prefixes(cluster), shares_node_disk=True)

@@ -67,6 +67,7 @@ class _Dumper(yaml.SafeDumper):
 _Dumper.add_representer(str, _Dumper.represent_str)
 
 
-def to_yaml(document: object, *, sort_keys: bool = False) -> str:
-    """Return the document without its last line break. Only printable ASCII characters and line breaks remain."""
-    return yaml.dump(document, Dumper=_Dumper, sort_keys=sort_keys, width=sys.maxsize).removesuffix("\n")
+def to_yaml(document: object, *, sort_keys: bool = False, allow_unicode: bool = False) -> str:
+    """Return the document without its last line break. By default, it is printable ASCII, and safe for a terminal."""
+    text = yaml.dump(document, Dumper=_Dumper, sort_keys=sort_keys, allow_unicode=allow_unicode, width=sys.maxsize)
+    return text.removesuffix("\n")

@@ -17,10 +17,10 @@ from kubectl_etcd import terminal
 from kubectl_etcd.app import app
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import to_yaml
-from kubectl_etcd.model.past.changes import LAST_APPLIED, Change, ChangeTracker
+from kubectl_etcd.model.past.changes import Change, ChangeTracker
 from kubectl_etcd.model.past.changes_view import entry_document, entry_view
 from kubectl_etcd.model.past.listing import check_matches, values_view
-from kubectl_etcd.model.past.values import Value
+from kubectl_etcd.model.past.values import LAST_APPLIED, Value
 from support.past import stored_object
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -90,6 +90,11 @@ def test_change_at_the_end_of_a_long_text_is_visible(start: str) -> None:
     values = (stored_object("ConfigMap", data={"file": start + end}) for end in ("old", "new"))
     removed, added = (line for line in changes("/registry/configmaps/shop/a", *values)[1].diff if line[0] in "+-")
     assert ("old" in removed, "new" in added) == (True, True)
+
+
+def test_diff_keeps_letters_that_are_not_ascii() -> None:
+    (change,) = changes("/registry/configmaps/shop/a", stored_object("ConfigMap", data={"text": "grüße"}))
+    assert "+  text: grüße" in change.diff
 
 
 def test_field_manager_is_the_one_with_a_new_entry() -> None:

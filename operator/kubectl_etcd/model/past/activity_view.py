@@ -1,6 +1,7 @@
 """Draws the writes of a period."""
 
 import math
+import shlex
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 
@@ -15,11 +16,13 @@ from kubectl_etcd.model.formats import relative, table
 from kubectl_etcd.model.past.changes_view import describe_gap
 
 _BAR_COLUMNS = 12
+_MAX_NAMESPACES = 3
 _STYLES = {"created": "green", "updated": "yellow", "deleted": "red"}
 _HEADERS = tuple(map(str.upper, _STYLES))
 
 
-def activity_view(activity: Activity, now: datetime) -> Group:
+def activity_view(activity: Activity, undelete_command: str, now: datetime) -> Group:
+    """`undelete_command` lacks the selection and the point. It is "" if no undelete is possible."""
     period = f"from {timestamp(activity.start)} to {timestamp(activity.end)} ({relative(activity.end, now)})"
     parts: list[RenderableType] = [Text(f"Cluster {activity.cluster} {period}", "bold"), _chart(activity)]
     parts += (Text(describe_gap(gap), "magenta") for gap in activity.gaps)
@@ -28,10 +31,10 @@ def activity_view(activity: Activity, now: datetime) -> Group:
     for title, groups in (("RESOURCE", activity.resources), ("NAMESPACE", activity.namespaces)):
         if groups:
             parts += ["", _counts_table(title, groups)]
+    if not activity.resources:
+        parts.append(Text("No writes match. Check the spelling of the selection, or pass an earlier --since."))
     for deletion in activity.mass_deletions:
-        parts += ["", _deletion_view(deletion)]
-    if activity.mass_deletions:
-        parts += ["", Text("To undo a deletion, pass its --at to kubectl etcd undelete or restore.")]
+        parts += ["", _deletion_view(deletion, undelete_command)]
     return Group(*parts)
 
 
@@ -59,12 +62,24 @@ def _counts_table(title: str, groups: Mapping[str, Counts]) -> Table:
     return table((title, *_HEADERS), rows)
 
 
-def _deletion_view(deletion: MassDeletion) -> Group:
+def _deletion_view(deletion: MassDeletion, undelete_command: str) -> Group:
     resources = list_names([f"{count} {name}" for name, count in deletion.resources.items()])
-    namespaces = f" in namespace {list_names(list(deletion.namespaces), limit=3)}" if deletion.namespaces else ""
+    namespaces = (
+        f" in namespace {list_names(list(deletion.namespaces), limit=_MAX_NAMESPACES)}" if deletion.namespaces else ""
+    )
     time = f", or --at {timestamp(deletion.time_before)}" if deletion.time_before else ""
     return Group(
         Text(f"{deletion.keys} keys were deleted{namespaces}", "bold red"),
         Text(f"  {resources}"),
         Text(f"  Just before: --at {deletion.revision_before}{time}"),
+        Text(f"  {_advise_on_undoing(deletion, undelete_command)}"),
     )
+
+
+def _advise_on_undoing(deletion: MassDeletion, undelete_command: str) -> str:
+    """A name with a space has the prefix of an API server, which needs a flag of its own."""
+    names = list(deletion.namespaces)
+    if undelete_command and 0 < len(names) <= _MAX_NAMESPACES and not any(" " in name for name in names):
+        flags = shlex.join(f"--kube-namespace={name}" for name in names)
+        return f"To preview an undelete, run: {undelete_command} {flags} --at {deletion.revision_before}"
+    return "To undo it, pass that point to kubectl etcd restore, or to undelete with the objects or the prefix."

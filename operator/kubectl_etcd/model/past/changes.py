@@ -12,9 +12,8 @@ from typing import Final, Literal
 from etcd_operator.core.history.protocol import Gap, Message, Position, Write
 from etcd_operator.core.keyspace.layout import printable
 from kubectl_etcd.model.formats import to_yaml
-from kubectl_etcd.model.past.values import Value, hide_secret, mapping, without
+from kubectl_etcd.model.past.values import Value, hide_secret, mapping, without, without_bookkeeping
 
-LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 #: The time that difflib needs can grow with the square of this number.
 MAX_DIFF_LINES: Final = 2000
 _MAX_LINE_CHARS: Final = 2000
@@ -133,7 +132,7 @@ class ChangeTracker:
             action="Updated",
             value=new,
             has_new_uid=has_new_uid,
-            manager=_find_manager(before, after),
+            manager="" if write.is_base_backup else _find_manager(before, after),
             diff=_diff(old, new),
         )
         if before and not has_new_uid:
@@ -144,13 +143,7 @@ class ChangeTracker:
         if value.is_secret and not self._show_secrets:
             self.has_hidden_secret = True
             value = hide_secret(value, other, label)
-        return value if self._show_all else _without_bookkeeping(value)
-
-
-def _without_bookkeeping(value: Value) -> Value:
-    metadata = without(value.metadata, "managedFields", "resourceVersion", "annotations")
-    annotations = without(mapping(value.metadata.get("annotations")), LAST_APPLIED)
-    return value.with_metadata({**metadata, "annotations": annotations} if annotations else metadata)
+        return value if self._show_all else without_bookkeeping(value)
 
 
 def _differ_only_in_status(old: Value, new: Value) -> bool:
@@ -194,7 +187,7 @@ def _lines(value: Value) -> list[str]:
         lines = (value.write.value or b"").decode(errors="backslashreplace").split("\n")
     else:
         # A text with tabs or other special characters has escaped line breaks.
-        lines = re.split(r"\n|(?<=\\n)", to_yaml(value.content, sort_keys=True))
+        lines = re.split(r"\n|(?<=\\n)", to_yaml(value.content, sort_keys=True, allow_unicode=True))
     return [
         line[start : start + _MAX_LINE_CHARS] for line in lines for start in range(0, len(line) or 1, _MAX_LINE_CHARS)
     ]

@@ -23,7 +23,7 @@ _DIFF_STYLES = {"+": "green", "-": "red"}
 def describe_gap(gap: Gap) -> str:
     period = f"from {timestamp(gap.start)} to {timestamp(gap.end)}"
     cause = f" Timeline {gap.new_timeline} follows, as after a restore." if gap.new_timeline else ""
-    return f"Gap: The writes {period} are not known one by one.{cause}"
+    return f"Gap: The writes {period} were not recorded.{cause}"
 
 
 def entry_view(entry: Change | Gap) -> Group:
@@ -35,7 +35,7 @@ def entry_view(entry: Change | Gap) -> Group:
         title.append(" with a new UID", "bold")
     facts = [f"revision {write.revision}"]
     if write.time:
-        facts.insert(0, timestamp(write.time) if write.is_time_exact else f"by {timestamp(write.time)}")
+        facts.insert(0, timestamp(write.time) if write.is_time_exact else f"before {timestamp(write.time)}")
     if entry.manager:
         facts.append(f"field manager {entry.manager}")
     problem = [Text(entry.value.problem, "yellow")] if entry.value.problem and write.value is not None else []

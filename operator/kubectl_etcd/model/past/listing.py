@@ -16,7 +16,7 @@ from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import moment, table
 from kubectl_etcd.model.past.values import Value
 
-NO_MATCH_ADVICE = "Check the spelling. The type of a custom resource needs its group, as in widget.example.com."
+NO_MATCH_ADVICE = "Check the spelling, and that --prefix has only whole path segments."
 _MAX_VALUE_CHARS = 2000
 
 
@@ -34,12 +34,14 @@ def check_matches(selection: Selection, writes: Sequence[Write]) -> None:
     for reference in selection.objects:
         places = {location for location, key in located if is_match(reference, location, key)}
         if not places:
-            raise CommandError(f"There is no {reference} at this point. Choose an earlier one. {NO_MATCH_ADVICE}")
+            raise CommandError(
+                f"There is no {reference} at this point. Check the spelling, or use kubectl etcd history."
+            )
         if len(places) > 1 and not selection.namespaces:
             namespaces = list_names(sorted({place.namespace for place in places}))
             raise CommandError(f"The namespaces {namespaces} each have {reference}. Choose with --kube-namespace.")
     if not writes:
-        raise CommandError(f"No key matches at this point. {NO_MATCH_ADVICE if selection.selects_objects else ''}")
+        raise CommandError(f"No key matches at this point. {NO_MATCH_ADVICE}")
 
 
 def values_document(values: Sequence[Value], selection: Selection) -> Manifest:

@@ -11,6 +11,7 @@ from etcd_operator.core.keyspace.objects import ENCRYPTION_MAGIC, PROTOBUF_MAGIC
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import list_names
 
+LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 SECRETS_NOTE: Final = "The values and annotations of Secrets are hidden. To see them, pass --show-secrets."
 #: As in `kubectl diff`. It is not Base64, so an API server rejects a Secret that has it.
 _MASK: Final = "***"
@@ -99,8 +100,15 @@ def without(fields: Manifest, *names: str) -> Manifest:
     return {name: field for name, field in fields.items() if name not in names}
 
 
-def without_managed_fields(value: Value) -> Value:
-    return value.with_metadata(without(value.metadata, "managedFields"))
+def without_bookkeeping(value: Value) -> Value:
+    """Remove the metadata with which the API server and kubectl track changes.
+
+    `kubectl replace` would put the whole object into the last-applied annotation. The next `kubectl apply` would then
+    remove the fields that controllers have set.
+    """
+    metadata = without(value.metadata, "managedFields", "resourceVersion", "annotations")
+    annotations = without(mapping(value.metadata.get("annotations")), LAST_APPLIED)
+    return value.with_metadata({**metadata, "annotations": annotations} if annotations else metadata)
 
 
 def hide_secret(value: Value, other: Value | None = None, label: str = "") -> Value:

@@ -9,6 +9,8 @@ from etcd_operator.core.history.activity import MAX_INTERVALS, ActivityCounter
 from etcd_operator.core.history.keys import KeyFilter
 from etcd_operator.core.history.protocol import Activity, Counts, Write
 from etcd_operator.core.keyspace.selection import Selection
+from kubectl_etcd import terminal
+from kubectl_etcd.model.past.activity_view import activity_view
 from support.past import stored_object
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
@@ -63,6 +65,11 @@ def test_mass_deletion_stands_out_from_constant_churn() -> None:
     (deletion,) = summarize([*churn, *deletions(300.95, 50)]).mass_deletions
     assert deletion.namespaces["shop"] == 50
     assert START + timedelta(seconds=298) <= (deletion.time_before or START) <= START + timedelta(seconds=300)
+
+
+def test_mass_deletion_has_the_command_that_undoes_it() -> None:
+    view = terminal.render(activity_view(summarize(deletions(10, 20)), "kubectl etcd undelete a", START))
+    assert "kubectl etcd undelete a --kube-namespace=shop --at 0" in view
 
 
 def test_only_the_largest_deletions_are_listed_in_their_order() -> None:
