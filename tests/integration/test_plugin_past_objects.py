@@ -284,7 +284,9 @@ async def test_random_edits_equal_the_events_of_a_watch(guest: Guest) -> None:
 
     resources = [kind.resource for kind in KINDS]
     for change in source.sample(changes, 5):
-        output = await guest.read("get", *resources, f"--at={change['revision']}", "--show-managed-fields", *flags)
+        output = await guest.read(
+            "get", ",".join(resources), f"--at={change['revision']}", "--show-managed-fields", *flags
+        )
         listed = {identity_of(item): item for item in json.loads(output)["items"]}
         assert listed == objects_at(events, change["revision"])
 
