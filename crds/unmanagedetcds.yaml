@@ -395,6 +395,15 @@ spec:
                       items:
                         type: string
                         maxLength: 512
+                    discoveredThrough:
+                      description: The spec.endpoints that led to those URLs. Other endpoints can belong to another
+                        cluster.
+                      type: array
+                      maxItems: 16
+                      x-kubernetes-list-type: atomic
+                      items:
+                        type: string
+                        maxLength: 512
                 conditions:
                   description: 'Conditions of the cluster. Ready: a quorum responds, and can be backed up. Degraded:
                     a problem needs attention, such as an alarm, a member that does not respond, or a client certificate

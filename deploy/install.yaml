@@ -10773,6 +10773,15 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
+                  discoveredThrough:
+                    description: The spec.endpoints that led to those URLs. Other endpoints can belong to another
+                      cluster.
+                    items:
+                      maxLength: 512
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                   timelines:
                     description: Start of each timeline as TIMELINE.CLUSTER.TIME/timeline, oldest first.
                     items:

@@ -103,6 +103,8 @@ class UnmanagedInternal(ApiModel):
     """Digest of the UID of the namespace kube-system in etcd. It changes if Kubernetes is reinstalled."""
     discovered_endpoints: _Texts = ()
     """Client URLs from the member list that have responded, and are not in spec.endpoints."""
+    discovered_through: _Texts = ()
+    """The spec.endpoints that led to those URLs. Other endpoints can belong to another cluster."""
 
 
 class UnmanagedEtcdStatus(ResourceStatus):

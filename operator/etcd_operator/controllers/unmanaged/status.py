@@ -75,16 +75,14 @@ def _with_facts(observed: Observation, facts: EtcdFacts) -> UnmanagedEtcdStatus:
             timelines=timelines,
             data_id=facts.data_id or data_id,
             discovered_endpoints=_discovered_endpoints(observed, facts),
+            discovered_through=observed.etcd.spec.endpoints,
         ),
     )
 
 
 def _without_facts(observed: Observation) -> UnmanagedEtcdStatus:
     """Keep what backups need. They can succeed without a quorum, and while the monitor is down."""
-    etcd = observed.etcd
-    usable = tuple(url for url in etcd.status.internal.discovered_endpoints if url in endpoints_of(etcd))
-    internal = etcd.status.internal.model_copy(update={"discovered_endpoints": usable})
-    return etcd.status.model_copy(update={"quorum": None, "members": (), "alarms": (), "internal": internal})
+    return observed.etcd.status.model_copy(update={"quorum": None, "members": (), "alarms": ()})
 
 
 def _rounded_size(size_bytes: int, previous: Quantity | None) -> Quantity:

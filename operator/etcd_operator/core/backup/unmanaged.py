@@ -29,8 +29,8 @@ def unmanaged_spec(cluster: EtcdCluster) -> UnmanagedEtcdSpec | None:
 
 def endpoints_of(etcd: UnmanagedEtcd) -> tuple[str, ...]:
     """Return the URLs to try. Their order does not depend on the members' health, so that no pod is replaced."""
-    is_current = etcd.status.observed_generation == etcd.metadata.generation
-    discovered = etcd.status.internal.discovered_endpoints if is_current else ()
+    internal = etcd.status.internal
+    discovered = internal.discovered_endpoints if internal.discovered_through == etcd.spec.endpoints else ()
     return tuple(dict.fromkeys(url.removesuffix("/") for url in (*etcd.spec.endpoints, *discovered)))
 
 
@@ -58,6 +58,7 @@ def _status_view(etcd: UnmanagedEtcd) -> EtcdClusterStatus:
     if status.cluster_id and (starts := timeline_starts(status.internal.timelines)):
         bootstrap = Bootstrap(cluster_id=status.cluster_id, id=etcd.metadata.uid, recorded_at=starts[-1].time)
     return EtcdClusterStatus(
+        observed_generation=etcd.metadata.generation,  # No edit can have paused it.
         message=status.message,
         cluster_id=status.cluster_id,
         version=status.version,
