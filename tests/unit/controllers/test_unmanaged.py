@@ -27,7 +27,8 @@ from etcd_operator.controllers.unmanaged.status import (
     status_events,
 )
 from etcd_operator.core.backup.etcd_access import reference_to
-from etcd_operator.core.backup.unmanaged import cluster_view
+from etcd_operator.core.backup.restorable import describe_inactivity
+from etcd_operator.core.backup.unmanaged import cluster_view, endpoints_of
 from etcd_operator.core.helper.monitor import EtcdFacts, MemberFacts, MonitorReport, UnmanagedReason
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.kube.names import CLIENT_OF, Manifest
@@ -191,3 +192,15 @@ def test_monitor_gets_no_egress() -> None:
 def test_backup_pod_is_no_client_of_an_etcd_cluster_with_the_same_name() -> None:
     job = build_save_job(backup_of(view()), view(), image="i")
     assert CLIENT_OF not in job["spec"]["template"]["metadata"]["labels"]
+
+
+def test_edits_of_other_fields_keep_the_discovered_endpoints_and_allow_an_undelete() -> None:
+    other_url = "https://192.0.2.2:2379"
+    other = replace(MEMBER, name="cp-2", client_urls=(other_url,), url=other_url)
+    status = build_status(replace(NEW, report=report_with(members=(MEMBER, other))))
+    metadata = ETCD.metadata.model_copy(update={"generation": 4, "creation_timestamp": NOW - timedelta(days=1)})
+    edited = ETCD.model_copy(update={"metadata": metadata, "status": status})
+    assert endpoints_of(edited) == (URL, other_url)
+    assert describe_inactivity(cluster_view(edited), NOW, NOW) is None
+    moved = edited.model_copy(update={"spec": ETCD.spec.model_copy(update={"endpoints": ("https://192.0.2.9:2379",)})})
+    assert other_url not in endpoints_of(moved)
