@@ -1,11 +1,12 @@
 """The status of an UnmanagedEtcd, and the NetworkPolicies of the pods that reach it."""
 
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import timedelta
 from typing import Any
 
 import pytest
+from pydantic import TypeAdapter, ValidationError
 
 from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -27,6 +28,7 @@ from etcd_operator.controllers.unmanaged.status import (
     status_events,
 )
 from etcd_operator.core.backup.etcd_access import reference_to
+from etcd_operator.core.backup.lineage import cluster_timeline_id
 from etcd_operator.core.backup.restorable import describe_inactivity
 from etcd_operator.core.backup.unmanaged import cluster_view, endpoints_of
 from etcd_operator.core.helper.monitor import EtcdFacts, MemberFacts, MonitorReport, UnmanagedReason
@@ -204,3 +206,26 @@ def test_edits_of_other_fields_keep_the_discovered_endpoints_and_allow_an_undele
     assert describe_inactivity(cluster_view(edited), NOW, NOW) is None
     moved = edited.model_copy(update={"spec": ETCD.spec.model_copy(update={"endpoints": ("https://192.0.2.9:2379",)})})
     assert other_url not in endpoints_of(moved)
+
+
+def test_corrected_endpoints_return_to_the_earlier_timeline() -> None:
+    etcd, timeline_ids = ETCD, []
+    for cluster_id in ("c1", "c2", "c1"):
+        status = build_status(replace(NEW, etcd=etcd, report=report_with(cluster_id=cluster_id)))
+        etcd = etcd.model_copy(update={"status": status})
+        timeline_ids.append(cluster_timeline_id(cluster_view(etcd).status))
+    assert timeline_ids[0] == timeline_ids[2] != timeline_ids[1]
+
+
+def test_alarm_stays_while_etcd_is_unreachable() -> None:
+    etcd = ETCD.model_copy(update={"status": build_status(replace(NEW, report=report_with(alarms=("NOSPACE",))))})
+    assert summary(build_status(replace(NEW, etcd=etcd, report=UNREACHABLE))) == ("Unavailable", "Unreachable", "Alarm")
+
+
+@pytest.mark.parametrize(
+    "report",
+    [report_with(cluster_id="ZZ"), report_with(size_bytes=10**400), MonitorReport(certificate_expiry=10**18)],
+)
+def test_forged_report_is_rejected(report: MonitorReport) -> None:
+    with pytest.raises(ValidationError):
+        TypeAdapter(MonitorReport).validate_python(asdict(report))

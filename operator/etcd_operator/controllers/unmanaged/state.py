@@ -48,26 +48,38 @@ class Observation:
 
 
 def find_new_timeline(observed: Observation, facts: EtcdFacts) -> tuple[TimelineStart, str] | None:
-    """Return the timeline that starts now, and the cause, which is "" for the first. Return None if none starts."""
-    metadata, earlier = observed.etcd.metadata, timeline_starts(observed.etcd.status.internal.timelines)
-    cause = _describe_other_data(observed, facts) if earlier else ""
-    if earlier and not cause:
+    """Return the timeline that starts or resumes now, and the cause, which is "" for a new object.
+
+    Return None if the present timeline continues.
+    """
+    is_new_object = not observed.etcd.status.internal.timelines
+    cause = "" if is_new_object else _describe_other_data(observed, facts)
+    if not (is_new_object or cause):
         return None
-    # An object that is deleted and applied again gets the same ID, and so continues its timeline.
-    timeline_id = digest({"name": [metadata.namespace, metadata.name], "data": [facts.cluster_id, facts.data_id]})
-    if not earlier and (resumed := _find_successor(observed.backup_timelines, timeline_id, facts)):
-        return resumed, ""
-    if earlier and (not _has_other_identity(observed, facts) or timeline_id in (item.timeline_id for item in earlier)):
-        # A restore can rewind this object too. The time keeps a second restore from getting the same ID.
-        timeline_id = digest({"at": observed.at.isoformat(), "after": earlier[-1].timeline_id})
+    earlier = known_timelines(observed)
+    timeline_id = _choose_timeline_id(observed, facts, earlier)
+    if earlier and earlier[-1].timeline_id == timeline_id:
+        return earlier[-1], cause
     time = max((observed.at, *(start.time + timedelta(seconds=1) for start in earlier)))
     return TimelineStart(timeline_id=timeline_id, cluster_id=facts.cluster_id, time=time), cause
 
 
-def _find_successor(starts: Sequence[TimelineStart], timeline_id: str, facts: EtcdFacts) -> TimelineStart | None:
-    """Return the last timeline of this etcd cluster if a restore with the same identity has ended `timeline_id`."""
-    own = [start for start in starts if start.cluster_id == facts.cluster_id]
-    return own[-1] if any(start.timeline_id == timeline_id for start in own[:-1]) else None
+def known_timelines(observed: Observation) -> Sequence[TimelineStart]:
+    """Return the timelines, oldest first. An object that was deleted and applied again learns them from its backups."""
+    return timeline_starts(observed.etcd.status.internal.timelines) or observed.backup_timelines
+
+
+def _choose_timeline_id(observed: Observation, facts: EtcdFacts, earlier: Sequence[TimelineStart]) -> str:
+    metadata, status = observed.etcd.metadata, observed.etcd.status
+    # The ID follows from the identity of the data, so that it survives the loss of all Kubernetes objects.
+    first_id = digest({"name": [metadata.namespace, metadata.name], "data": [facts.cluster_id, facts.data_id]})
+    own_ids = [start.timeline_id for start in earlier if start.cluster_id == facts.cluster_id]
+    if first_id not in own_ids and _has_other_identity(observed, facts):
+        return first_id
+    if facts.cluster_id != status.cluster_id:  # The object is new, or its endpoints were wrong for a while.
+        return own_ids[-1]
+    # A restore can rewind this object too. The time keeps a second restore from getting the same ID.
+    return digest({"at": observed.at.isoformat(), "after": earlier[-1].timeline_id})
 
 
 def _has_other_identity(observed: Observation, facts: EtcdFacts) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 from etcd_operator.api.units import Quantity
 from etcd_operator.api.unmanaged import MAX_STATUS_ENTRIES, UnmanagedEtcdStatus, UnmanagedInternal, UnmanagedMember
 from etcd_operator.controllers.unmanaged.resources import monitor_name
-from etcd_operator.controllers.unmanaged.state import Observation, find_new_timeline
+from etcd_operator.controllers.unmanaged.state import Observation, find_new_timeline, known_timelines
 from etcd_operator.core.backup.unmanaged import endpoints_of
 from etcd_operator.core.helper.monitor import FENCE_ALARM, EtcdFacts, MonitorReport, UnmanagedReason
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
@@ -33,11 +33,13 @@ def build_status(observed: Observation, rejection: str = "") -> UnmanagedEtcdSta
         return etcd.status
     status = _with_facts(observed, report.facts) if report and report.facts else _without_facts(observed)
     if report:
-        expiry = report.certificate_expiry
-        status = status.model_copy(update={"certificate_expires_at": expiry and datetime.fromtimestamp(expiry, UTC)})
+        expiry = datetime.fromtimestamp(report.certificate_expiry, UTC) if report.certificate_expiry else None
+        status = status.model_copy(update={"certificate_expires_at": expiry})
     problem = _find_degradation(observed, status)
     ready = _ready_condition(observed, status, rejection)
-    degraded = ConditionState("Degraded", "False", UnmanagedReason.AS_EXPECTED, "")
+    degraded = ConditionState(
+        "Degraded", "False" if ready.status == "True" else "Unknown", UnmanagedReason.AS_EXPECTED, ""
+    )
     if problem:
         degraded = ConditionState("Degraded", "True", problem.reason, problem.message)
     update = {
@@ -57,7 +59,8 @@ def _with_facts(observed: Observation, facts: EtcdFacts) -> UnmanagedEtcdStatus:
     timelines, timeline_id, data_id = previous.internal.timelines, previous.timeline_id, previous.internal.data_id
     if found := find_new_timeline(observed, facts):
         start, _ = found
-        timelines = (*timelines, start.entry)[-MAX_STATUS_ENTRIES:]
+        timelines = tuple(dict.fromkeys(item.entry for item in (*known_timelines(observed), start)))
+        timelines = timelines[-MAX_STATUS_ENTRIES:]
         timeline_id = start.timeline_id
         data_id = None
     members = sorted(facts.members, key=lambda member: member.name)[:MAX_STATUS_ENTRIES]
@@ -81,8 +84,11 @@ def _with_facts(observed: Observation, facts: EtcdFacts) -> UnmanagedEtcdStatus:
 
 
 def _without_facts(observed: Observation) -> UnmanagedEtcdStatus:
-    """Keep what backups need. They can succeed without a quorum, and while the monitor is down."""
-    return observed.etcd.status.model_copy(update={"quorum": None, "members": (), "alarms": ()})
+    """Keep what backups need. They can succeed without a quorum, and while the monitor is down.
+
+    The alarms stay too, because nothing has shown that they were disarmed.
+    """
+    return observed.etcd.status.model_copy(update={"quorum": None, "members": ()})
 
 
 def _rounded_size(size_bytes: int, previous: Quantity | None) -> Quantity:

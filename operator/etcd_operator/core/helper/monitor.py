@@ -5,7 +5,13 @@ The operator never connects to an address that a tenant supplies, so it learns e
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Literal
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+#: Anyone who can create pods can forge a report, so the operator validates it with these limits.
+_Number = Annotated[int, Field(ge=0, lt=2**63)]
+_UnixTime = Annotated[int, Field(ge=0, lt=253_402_300_800)]
 
 #: The name of a migration's fence among the alarms. See `core.etcd.fence`.
 FENCE_ALARM = "CORRUPT (fence)"
@@ -71,13 +77,13 @@ class EtcdFacts:
         quota_bytes: 0 if etcd does not report it.
     """
 
-    cluster_id: str
+    cluster_id: Annotated[str, Field(pattern="^[0-9a-f]{1,16}$")]
     data_id: str = ""
-    revision: int
+    revision: _Number
     version: str
     members: tuple[MemberFacts, ...] = ()
-    size_bytes: int = 0
-    quota_bytes: int = 0
+    size_bytes: _Number = 0
+    quota_bytes: _Number = 0
     alarms: tuple[str, ...] = ()
 
 
@@ -94,5 +100,5 @@ class MonitorReport:
     facts: EtcdFacts | None = None
     reason: UnmanagedReason = UnmanagedReason.AS_EXPECTED
     message: str = ""
-    certificate_start: int = 0
-    certificate_expiry: int | None = None
+    certificate_start: _UnixTime = 0
+    certificate_expiry: _UnixTime | None = None

@@ -243,9 +243,11 @@ def test_object_that_is_applied_again_continues_a_later_timeline(
     world.user.fill(HOST, 100)
     world.settle()
     current = timelines(world)[-1]
-    apply_again(world)
-    assert timelines(world)[-1] == current
-    assert world.is_ready(*SCHEDULE), world.describe()
+    for _ in range(2):
+        apply_again(world)
+        assert timelines(world)[-1] == current
+        assert world.is_ready(*SCHEDULE), world.describe()
+        run_schedule(world, 1)
 
 
 @pytest.mark.sampled(every=3)

@@ -204,7 +204,7 @@ def _retries_with_recorded_credentials(observed: Observation, pods: list[Pod]) -
     """An edit of a Secret can be a correction or a mistake, so the pods alternate between both versions."""
     if not pods or observed.credentials == observed.checked_credentials:
         return False
-    mounted = (volume.get("secret", {}).get("secretName") for volume in pods[-1].spec["volumes"])
+    mounted = (volume.get("secret", {}).get("secretName") for volume in pods[-1].spec.get("volumes") or ())
     return attempt_name(observed.migration, observed.attempt) not in mounted
 
 
