@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 pushes the image and drafts a GitHub release. A manual run builds everything and publishes nothing.
+# A tag such as v0.1.0 publishes a signed release. A manual run builds everything and publishes nothing.
 name: Release
 
 on:
@@ -8,11 +8,6 @@ on:
 
 permissions:
   contents: read
-
-env:
-  # The repository variable IMAGE_REPOSITORY has the form REGISTRY/OWNER/NAME.
-  IMAGE: ${{ vars.IMAGE_REPOSITORY || 'external-etcd-operator' }}
-  CHART: deploy/charts/external-etcd-operator
 
 jobs:
   check:
@@ -25,31 +20,41 @@ jobs:
       with:
         persist-credentials: false
     - id: version
-      run: echo "version=$(yq .version "$CHART/Chart.yaml")" >> "$GITHUB_OUTPUT"
-    - name: Check the tag and the image repository
-      if: github.event_name == 'push'
-      env:
-        VERSION: ${{ steps.version.outputs.version }}
+      run: echo "version=$(yq .version deploy/charts/external-etcd-operator/Chart.yaml)" >> "$GITHUB_OUTPUT"
+    - name: Check the tag
+      if: github.event_name == 'push' && github.ref_name != format('v{0}', steps.version.outputs.version)
       run: |
-        if [[ $GITHUB_REF_NAME != "v$VERSION" ]]; then
-          echo "::error::The tag $GITHUB_REF_NAME does not match the project version $VERSION."
-          exit 1
-        fi
-        if [[ $IMAGE != */* ]]; then
-          echo "::error::Set the repository variable IMAGE_REPOSITORY to REGISTRY/OWNER/NAME."
-          exit 1
-        fi
+        echo "::error::The tag $GITHUB_REF_NAME does not match the version in Chart.yaml."
+        exit 1
     - run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
     - run: sudo .ci/run
 
-  image:
+  publish:
     needs: check
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
+    permissions:
+      contents: write  # The GitHub release
+      packages: write  # The image and the chart
+      id-token: write  # Keyless signatures
     steps:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
+    - name: Choose the repositories
+      env:
+        IMAGE_REPOSITORY: ${{ vars.IMAGE_REPOSITORY }}
+      # The names of accounts can have capital letters, but those of OCI repositories cannot.
+      run: |
+        packages=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
+        echo "IMAGE=${IMAGE_REPOSITORY:-$packages/external-etcd-operator}" >> "$GITHUB_ENV"
+        echo "CHARTS=$packages/charts" >> "$GITHUB_ENV"
+    - name: Build the chart, the wheel and the plain manifests
+      run: hack/release build --image-repository "$IMAGE" --source-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+    - uses: actions/upload-artifact@v4
+      with:
+        name: packages
+        path: dist
     - uses: docker/setup-qemu-action@v3
     - uses: docker/setup-buildx-action@v3
     - name: Build the amd64 image, whose cached layers the push reuses
@@ -63,13 +68,20 @@ jobs:
       env:
         KIND_OPERATOR_IMAGE: external-etcd-operator:candidate
       run: hack/test all kind -- tests/kind/test_first_day.py --exitfirst
-    - name: Log in to the registry
+    # Helm and cosign also use Docker's credentials.
+    - name: Log in to GitHub's registry
       if: github.event_name == 'push'
+      env:
+        PASSWORD: ${{ github.token }}
+      run: docker login "${CHARTS%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<< "$PASSWORD"
+    - name: Log in to another registry for the image
+      if: github.event_name == 'push' && vars.IMAGE_REPOSITORY && !startsWith(vars.IMAGE_REPOSITORY, 'ghcr.io/')
       env:
         USERNAME: ${{ secrets.REGISTRY_USERNAME }}
         PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
       run: docker login "${IMAGE%%/*}" --username "$USERNAME" --password-stdin <<< "$PASSWORD"
-    - uses: docker/build-push-action@v6
+    - id: image
+      uses: docker/build-push-action@v6
       with:
         context: .
         file: Containerfile
@@ -81,49 +93,13 @@ jobs:
           org.opencontainers.image.revision=${{ github.sha }}
           org.opencontainers.image.version=${{ needs.check.outputs.version }}
         sbom: true
-
-  packages:
-    needs: check
-    runs-on: ubuntu-24.04
-    timeout-minutes: 15
-    steps:
-    - uses: actions/checkout@v5
-      with:
-        persist-credentials: false
-    - uses: actions/setup-python@v6
-      with:
-        python-version: "3.13"
-    - name: Build the wheel
-      run: |
-        pip install --require-hashes -r operator/requirements-build.txt
-        pip wheel --no-deps --no-build-isolation --wheel-dir dist .
-    - name: Build the chart and the plain manifests for the released image
-      run: |
-        sed -i "s|^  repository: external-etcd-operator$|  repository: $IMAGE|" "$CHART/values.yaml"
-        hack/generate
-        helm package "$CHART" --destination dist
-        cp deploy/install*.yaml dist
-        awk 'FNR == 1 { print "---" } 1' crds/*.yaml > dist/crds.yaml
-    - name: Write the checksums
-      working-directory: dist
-      run: sha256sum -- *.whl *.tgz *.yaml > SHA256SUMS
-    - uses: actions/upload-artifact@v4
-      with:
-        name: packages
-        path: dist
-
-  release:
-    if: github.event_name == 'push'
-    needs: [image, packages]
-    runs-on: ubuntu-24.04
-    timeout-minutes: 10
-    permissions:
-      contents: write
-    steps:
-    - uses: actions/download-artifact@v5
-      with:
-        name: packages
-        path: dist
-    - env:
+    - name: Push the chart, and sign it, the image and the checksums
+      if: github.event_name == 'push'
+      env:
+        DIGEST: ${{ steps.image.outputs.digest }}
+      run: hack/release publish --image "$IMAGE@$DIGEST" --charts "$CHARTS"
+    - name: Publish the GitHub release
+      if: github.event_name == 'push'
+      env:
         GH_TOKEN: ${{ github.token }}
-      run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes
+      run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes

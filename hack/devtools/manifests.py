@@ -29,10 +29,10 @@ _NAMESPACE: Manifest = {
 }
 
 
-def render(name: str) -> str:
-    """Return the text of the named install file. Raises `HelmError`."""
+def render(name: str, **other_values: Any) -> str:
+    """Return the text of the named install file, with further chart values. Raises `HelmError`."""
     description, values = INSTALLS[name]
-    objects = Helm().template(values)
+    objects = Helm().template(values | other_values)
     if "watchNamespaces" not in values:
         objects.insert(0, _NAMESPACE)
     header = f"# {description}\n# Generated from the Helm chart by hack/generate; edit the chart instead.\n"

@@ -39,6 +39,8 @@ PROMETHEUS_OPERATOR: Final = "0.93.0"
 #: The Go module with which Flux evaluates health checks.
 FLUX_RUNTIME: Final = "0.117.0"
 ARGO_CD: Final = "3.4.3"
+COSIGN: Final = "3.0.4"
+ACTIONLINT: Final = "1.7.12"
 COREDNS: Final = "1.8.4"
 CERT_MANAGER: Final = "1.21.3"
 LOCAL_PATH_PROVISIONER: Final = "0.0.30"

@@ -5,4 +5,10 @@ type: application
 version: 0.1.0
 appVersion: 0.1.0
 kubeVersion: ">=1.31.0-0"
-keywords: [etcd, operator, control-plane]
+keywords: [etcd, operator, control-plane, backup, point-in-time-recovery]
+# hack/release adds the links to the source repository and the list of CRDs.
+annotations:
+  artifacthub.io/category: database
+  artifacthub.io/license: Apache-2.0
+  artifacthub.io/operator: "true"
+  artifacthub.io/operatorCapabilities: Full Lifecycle

@@ -73,6 +73,26 @@ def argocd(progress: Progress) -> Path:
     return conda.ensure_prefix({"argocd-cli": versions.ARGO_CD}, progress) / "bin" / "argocd"
 
 
+def cosign(progress: Progress) -> Path:
+    """Return the cosign binary."""
+    return conda.ensure_prefix({"cosign": versions.COSIGN}, progress) / "bin" / "cosign"
+
+
+def actionlint(progress: Progress) -> Path:
+    """Return the linter for GitHub Actions workflows."""
+    return conda.ensure_prefix({"actionlint": versions.ACTIONLINT}, progress) / "bin" / "actionlint"
+
+
+def oci_registry(progress: Progress) -> Path:
+    """Return Debian's build of the CNCF Distribution registry."""
+
+    def extract(target: Path) -> None:
+        with progress.step("Downloading an OCI registry from Debian", estimate=5):
+            debian.unpack("docker-registry", target)
+
+    return entry("oci-registry", "debian", extract) / "usr" / "bin" / "docker-registry"
+
+
 def flux_health(progress: Progress) -> Path:
     """Return a program that evaluates Flux's health checks without a cluster (`go/extra/flux`)."""
     return gobuild.extra_programs("flux", progress) / "flux-health"
