@@ -57,19 +57,19 @@ def assert_tenant_has_its_data_and_accepts_writes(user: Workstation, name: str) 
 
 def test_operator_and_plugin_are_installed(user: Workstation) -> None:
     assert user.run("id -u").strip() != "0"
-    script = "".join(guide("install.md", "Install on kind"))
+    script, install_plugin = code_blocks(section(README, "Install"), "sh")
+    assert script == "".join(guide("install.md", "Install on kind"))
     assert "make docker-build\n" in script
     if image := os.environ.get("KIND_OPERATOR_IMAGE"):
         loaded_name = script.partition("kind load docker-image ")[2].split()[0]
         script = script.replace("make docker-build", f"docker tag {image} {loaded_name}")
     user.run(script)
     assert "2/2" in user.run(f"kubectl get deployment -n {OPERATOR}")
-    _, install_plugin = code_blocks(section(README, "Install"), "sh")
     user.run(install_plugin)
 
 
 def test_examples_of_the_readme(user: Workstation) -> None:
-    create, back_up_and_restore = code_blocks(section(README, "Examples"), "sh")
+    create, back_up_and_restore = code_blocks(section(README, "Run etcd and connect an API server"), "sh")
     assert "EtcdCluster default/sample: Ready" in user.run(create)
     user.run(back_up_and_restore, typed="sample\n")
     assert user.run("kubectl etcd ctl sample -- get greeting").split()[-2:] == ["greeting", "hello"]
