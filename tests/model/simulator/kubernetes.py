@@ -551,7 +551,10 @@ class Controllers:
         if crashing:
             conditions = [{"type": name, "status": "False"} for name in ("Ready", "ContainersReady")]
         self._report_sidecars(pod, crashing, is_etcd_ready=ready)
-        kept = _SANDBOX_READY if "nodeName" in pod["spec"] else "PodScheduled"
+        kept = _SANDBOX_READY
+        if "nodeName" not in pod["spec"]:  # No kubelet reports the readiness of this pod.
+            conditions = []
+            kept = "PodScheduled"
         conditions += [condition for condition in pod["status"].get("conditions", []) if condition["type"] == kept]
         if pod["status"].get("conditions") != conditions:
             pod["status"]["conditions"] = conditions

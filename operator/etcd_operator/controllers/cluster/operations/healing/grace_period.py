@@ -263,5 +263,7 @@ def _was_not_ready_since(member: MemberState, moment: datetime) -> bool:
     """Whether the pod already existed at `moment`, and its readiness has not changed since."""
     if member.pod is None:
         return False
-    changed_at = member.pod.condition("Ready").changed_at
+    ready = member.pod.condition("Ready")
+    # A pod has no such condition until a kubelet starts it, for example while its volume is on a failed node.
+    changed_at = ready.changed_at if ready.status else member.pod.created_at
     return changed_at is not None and max(member.pod.created_at, changed_at) <= moment

@@ -155,6 +155,19 @@ def test_observation_gap_counts_as_at_most_one_interval() -> None:
     assert timer_interval(not_ready_since(until + timedelta(seconds=1))) == (NOW, NOW)
 
 
+@pytest.mark.parametrize(("age_minutes", "counted_minutes"), [(16, 5.5), (14, 0)])
+def test_pod_that_never_started_was_not_ready_since_its_creation(age_minutes: int, counted_minutes: float) -> None:
+    def unschedule(pod: Any) -> None:
+        pod["metadata"]["creationTimestamp"] = (NOW - timedelta(minutes=age_minutes)).isoformat()
+        pod["status"] = {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False"}]}
+        del pod["spec"]["nodeName"]
+
+    since, until = NOW - timedelta(minutes=20), NOW - timedelta(minutes=15)
+    observed = with_unhealthy_interval(with_unhealthy_member(observation()), since=since, until=until)
+    observed = replace(edited(observed, "pods", "a-1", unschedule), placements={"a-1": NODE_NOT_READY})
+    assert timer_interval(observed) == (NOW - timedelta(minutes=counted_minutes), NOW)
+
+
 def test_normal_reconcile_interval_does_not_reset_timer() -> None:
     step = timedelta(seconds=30)
     since = NOW - timedelta(minutes=2)
