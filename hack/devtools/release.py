@@ -90,7 +90,7 @@ def build(output: Path, image_repository: str, source_url: str) -> None:
 
 def push_chart(package: Path, registry_path: str) -> str:
     """Push the chart, and return its reference by digest, which cannot change before it is signed."""
-    command = [programs.helm(Progress()), "push", package, f"oci://{registry_path}"]
+    command: list[str | Path] = [programs.helm(Progress()), "push", package, f"oci://{registry_path}"]
     # Helm does not document on which stream it reports the digest.
     result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     if result.returncode:
