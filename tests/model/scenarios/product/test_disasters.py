@@ -195,7 +195,7 @@ def test_key_restore_does_not_use_the_empty_backup_or_unrelated_data(world: Simu
     world.user.restore_keys("a-keys", place)
     world.settle()
     assert world.phase("EtcdKeyRestore", "a-keys") == "Failed"
-    assert f"{earlier_id}, and unrelated" in world.status("EtcdKeyRestore", "a-keys")["message"]
+    assert f"{earlier_id}), which is unrelated" in world.status("EtcdKeyRestore", "a-keys")["message"]
 
 
 # --- A drill, or another writer, uses the same prefix
