@@ -29,8 +29,18 @@ jobs:
     - run: sudo apt-get update && sudo apt-get install --yes python3-venv debian-archive-keyring
     - run: sudo .ci/run
 
+  # The tests install unpinned packages, so they must not run in the job that can sign.
+  kind:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - run: hack/test all kind -- tests/kind/test_first_day.py --exitfirst
+
   publish:
-    needs: check
+    needs: [check, kind]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     permissions:
@@ -51,23 +61,13 @@ jobs:
         echo "CHARTS=$packages/charts" >> "$GITHUB_ENV"
     - name: Build the chart, the wheel and the plain manifests
       run: hack/release build --image-repository "$IMAGE" --source-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-    - uses: actions/upload-artifact@v4
+    - if: github.event_name == 'workflow_dispatch'
+      uses: actions/upload-artifact@v4
       with:
         name: packages
         path: dist
     - uses: docker/setup-qemu-action@v3
     - uses: docker/setup-buildx-action@v3
-    - name: Build the amd64 image, whose cached layers the push reuses
-      uses: docker/build-push-action@v6
-      with:
-        context: .
-        file: Containerfile
-        load: true
-        tags: external-etcd-operator:candidate
-    - name: Follow the documentation on kind with that image
-      env:
-        KIND_OPERATOR_IMAGE: external-etcd-operator:candidate
-      run: hack/test all kind -- tests/kind/test_first_day.py --exitfirst
     # Helm and cosign also use Docker's credentials.
     - name: Log in to GitHub's registry
       if: github.event_name == 'push'

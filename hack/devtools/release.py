@@ -102,8 +102,9 @@ def push_chart(package: Path, registry_path: str) -> str:
 def publish(output: Path, image: str, registry_path: str, cosign_options: Sequence[str]) -> None:
     """Push the chart in `output`. Sign it, the pushed image, and the checksums of the files."""
     cosign = programs.cosign(Progress())
-    options = ["--yes", *cosign_options]
-    subprocess.run([cosign, "sign", "--recursive", *options, image], check=True)
+    # Sigstore's signing configuration can select a transparency log that is newer than the pinned cosign.
+    options = ["--yes", "--use-signing-config=false", *cosign_options]
+    subprocess.run([cosign, "sign", *options, image], check=True)
     (package,) = output.glob("*.tgz")
     subprocess.run([cosign, "sign", *options, push_chart(package, registry_path)], check=True)
     bundle = f"--bundle={output / CHECKSUMS}.sigstore.json"

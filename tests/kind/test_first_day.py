@@ -1,10 +1,6 @@
-"""Follows the documentation from a fresh checkout to a kind cluster that runs on an EtcdCluster.
-
-`KIND_OPERATOR_IMAGE` names a local image to test instead of the one that `make docker-build` would build.
-"""
+"""Follows the documentation from a fresh checkout to a kind cluster that runs on an EtcdCluster."""
 
 import json
-import os
 import shutil
 import time
 from datetime import UTC, datetime, timedelta
@@ -59,10 +55,6 @@ def test_operator_and_plugin_are_installed(user: Workstation) -> None:
     assert user.run("id -u").strip() != "0"
     script, install_plugin = code_blocks(section(README, "Install"), "sh")
     assert script == "".join(guide("install.md", "Install on kind"))
-    assert "make docker-build\n" in script
-    if image := os.environ.get("KIND_OPERATOR_IMAGE"):
-        loaded_name = script.partition("kind load docker-image ")[2].split()[0]
-        script = script.replace("make docker-build", f"docker tag {image} {loaded_name}")
     user.run(script)
     assert "2/2" in user.run(f"kubectl get deployment -n {OPERATOR}")
     user.run(install_plugin)

@@ -137,7 +137,7 @@ def files(registry: Registry) -> Path:
     release = f"{ROOT}/hack/release --output dist"
     registry.ok(f"env -u SSL_CERT_FILE {release} build --image-repository {image} --source-url {SOURCE_URL}")
     registry.ok("cosign generate-key-pair")
-    offline = "--key=cosign.key --use-signing-config=false --tlog-upload=false"
+    offline = "--key=cosign.key --tlog-upload=false"
     registry.ok(
         f'{release} publish --image {image}@{registry.push_image(VERSION)} --charts "$registry/charts" -- {offline}'
     )
