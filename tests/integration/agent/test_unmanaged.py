@@ -27,8 +27,8 @@ from etcd_operator.core.catalog.selection import Query
 from etcd_operator.core.continuous.protocol import RecorderTask
 from etcd_operator.core.helper.monitor import MonitorReport, MonitorTask
 from etcd_operator.core.snapshot.database import CurrentKeys
-from integration.etcd_processes import OLDEST_SOURCE_VERSION, free_ports
-from integration.foreign_etcd import ForeignEtcd, TLSMode, foreign_etcd
+from integration.etcd_processes import OLDEST_SOURCE_VERSION, etcd_program, free_ports
+from integration.foreign_etcd import PASSWORD, ForeignEtcd, RawClient, TLSMode, foreign_etcd, run_program
 from integration.support import until
 from localcluster import versions
 from support.past import SYSTEM_NAMESPACE, stored_object
@@ -93,6 +93,22 @@ async def test_each_mistake_in_the_credentials_has_its_reason(tmp_path: Path, ve
         ):
             report = await check_once(mistake)
             assert (report.reason, advice in report.message) == (reason, True), report.message
+
+
+async def test_token_from_before_a_restore_is_replaced_by_the_next_check(tmp_path: Path) -> None:
+    async with foreign_etcd(tmp_path) as etcd, EtcdClient() as client:
+        await etcd.enable_auth()
+        snapshot, root = tmp_path / "snapshot.db", (f"--endpoints={etcd.urls[0]}", f"--user=root:{PASSWORD}")
+        await run_program(etcd_program(etcd.version, "etcdctl"), *root, "snapshot", "save", str(snapshot))
+        for _ in range(100):
+            await put(etcd, b"key")
+        assert (await check(monitor_task(etcd), client)).facts
+
+        async with contextlib.aclosing(RawClient()) as etcd.client:
+            await etcd.restore(snapshot)
+        await check(monitor_task(etcd), client)  # The monitor reports a problem only if the next check has it too.
+        report = await check(monitor_task(etcd), client)
+        assert report.facts, report.message
 
 
 async def test_missing_client_certificate_is_reported(tmp_path: Path) -> None:

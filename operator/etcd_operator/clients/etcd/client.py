@@ -490,6 +490,11 @@ class EtcdClient:
         try:
             return await self._send(key, service, method, request, timeout, token)
         except EtcdError as error:
+            # etcd holds a request until it has applied the Raft index in the token, and a restore resets that index.
+            # Other requests also time out without a quorum, when no new token could be issued.
+            needs_no_quorum = method == "Status" or getattr(request, "serializable", False)
+            if error.kind == ErrorKind.TIMEOUT and needs_no_quorum:
+                self._tokens.pop(endpoint, None)
             if not error.needs_token:
                 raise
         # A password check is slow by design, so concurrent calls share one.
