@@ -42,7 +42,7 @@ def restore_keys(
     expires_after: str | None,
 ) -> None:
     """Preview the restore of `keys`, which is the value of spec.keys, and run it if the user agrees."""
-    cluster = _get_writable_cluster(kubectl, name, mode)
+    cluster = _get_writable_cluster(kubectl, name, mode, is_dry_run=options.dry_run)
     replaced_prefix = keys["prefix"] if mode == "Replace" else None
     # The EtcdKeyRestore has a preview of its own, which shows the point.
     choice = choose_source(kubectl, cluster, data, preview=False, replaced_prefix=replaced_prefix)
@@ -83,12 +83,12 @@ def restore_keys(
                 terminal.note("\n  ".join((title, *names)))
 
 
-def _get_writable_cluster(kubectl: Kubectl, name: str, mode: KeyRestoreMode) -> EtcdCluster:
+def _get_writable_cluster(kubectl: Kubectl, name: str, mode: KeyRestoreMode, *, is_dry_run: bool) -> EtcdCluster:
     if mode == "Replace":
         return changes.get_active_cluster(kubectl, name)
     cluster = objects.get_cluster(kubectl, name)
     changes.check_active(kubectl, cluster)
-    if (unmanaged := unmanaged_spec(cluster)) and not unmanaged.allow_undelete:
+    if (unmanaged := unmanaged_spec(cluster)) and not unmanaged.allow_undelete and not is_dry_run:
         raise CommandError(
             f"UnmanagedEtcd {name} does not allow writes. To allow undelete, run: kubectl patch unmanagedetcd {name} "
             f"{kubectl.scope(cluster.metadata.namespace)} --type=merge --patch={_ALLOW_UNDELETE_PATCH}"

@@ -130,6 +130,14 @@ def test_plain_etcd_is_recorded_through_a_kill_and_a_compaction(plain: Unmanaged
     assert plain.wait_for_window() == window
 
 
+def test_deleted_secret_is_reported_until_it_returns(plain: Unmanaged) -> None:
+    plain.run(f"kubectl -n {NAMESPACE} delete secret host-etcd")
+    poll(lambda: "Secret is missing" in plain.status()["message"], "the status to report the Secret", timeout=180)
+    login = f"--from-literal=username=root --from-literal=password={PASSWORD}"
+    plain.run(f"kubectl -n {NAMESPACE} create secret generic host-etcd {login}")
+    plain.run(f"kubectl -n {NAMESPACE} wait unmanagedetcd/{NAME} --for=condition=Ready --timeout=3m")
+
+
 def test_plain_etcd_gets_deleted_keys_back(plain: Unmanaged) -> None:
     plain.wait_for_window()
     root = root_of(wait_for_member(plain))
@@ -140,7 +148,12 @@ def test_plain_etcd_gets_deleted_keys_back(plain: Unmanaged) -> None:
     history = plain.find_deletions()
     assert f"{len(SETTINGS)} keys were deleted" in history
     assert f"Just before: --at {deleted_at - 1}" in history
-    plain.undelete(f"--prefix /app/settings/ --at {deleted_at - 1}")
+    selection = f"--prefix /app/settings/ --at {deleted_at - 1}"
+    preview = plain.run(
+        f"kubectl etcd undelete {NAME} {selection} -n {NAMESPACE} --identity-secret backup-key --dry-run"
+    )
+    assert f"{len(SETTINGS)} keys" in preview, "A preview needs no spec.allowUndelete."
+    plain.undelete(selection)
     assert keys_of(root) >= {*SETTINGS, "/app/after-deletion"}
 
 

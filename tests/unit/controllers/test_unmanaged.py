@@ -66,11 +66,11 @@ def summary(status: UnmanagedEtcdStatus) -> tuple[str | None, ...]:
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({}, ("Pending", "Starting", "AsExpected")),
-        ({"agent": None}, ("Unknown", "NotMonitored", "AsExpected")),
-        ({"silent_seconds": SILENCE_GRACE_SECONDS}, ("Unknown", "NotMonitored", "AsExpected")),
+        ({}, ("Pending", "Starting", "Starting")),
+        ({"agent": None}, ("Unknown", "NotMonitored", "NotMonitored")),
+        ({"silent_seconds": SILENCE_GRACE_SECONDS}, ("Unknown", "NotMonitored", "NotMonitored")),
         ({"report": report_with()}, ("Ready", "AsExpected", "AsExpected")),
-        ({"report": UNREACHABLE}, ("Unavailable", "Unreachable", "AsExpected")),
+        ({"report": UNREACHABLE}, ("Unavailable", "Unreachable", "Unreachable")),
         ({"report": report_with(alarms=("NOSPACE",))}, ("Degraded", "AsExpected", "Alarm")),
         (
             {"report": report_with(members=(MEMBER, MemberFacts(name="cp-2")))},

@@ -48,7 +48,9 @@ def read_endpoint(address: str, certificate: str, password: str = "") -> Endpoin
 def _read_tls(folder: Path) -> TLSIdentity:
     ca, cert, key = (_read_optional(folder / name) for name in ("ca.crt", "tls.crt", "tls.key"))
     if bool(cert) != bool(key) or not (ca or cert):
-        raise _invalid("The TLS Secret is incomplete. It needs ca.crt, or both tls.crt and tls.key, or all three.")
+        raise _invalid(
+            "The TLS Secret is missing or incomplete. It needs ca.crt, or both tls.crt and tls.key, or all three."
+        )
     # gRPC reports invalid files only as a failed connection.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
@@ -74,7 +76,7 @@ def _read_login(folder: Path) -> Login:
     except UnicodeDecodeError:
         raise _invalid("The password Secret is invalid. Its keys username and password must contain UTF-8.") from None
     if not user or not password:
-        raise _invalid("The password Secret is incomplete. It needs the keys username and password.")
+        raise _invalid("The password Secret is missing or incomplete. It needs the keys username and password.")
     return Login(user=user, password=password)
 
 

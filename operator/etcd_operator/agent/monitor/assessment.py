@@ -49,7 +49,7 @@ def _describe_silence(answers: Answers) -> MonitorReport:
     if error := errors.get(ErrorKind.AUTH) or errors.get(ErrorKind.OTHER):
         return describe_failed_request(error)
     if ErrorKind.TLS in errors:
-        advice = "Check the Secret in spec.tlsRef, and that the endpoints match the members' certificates."
+        advice = "Check spec.tlsRef and its Secret, and that the endpoints match the members' certificates."
         return problem(UnmanagedReason.INVALID_CREDENTIALS, f"TLS failed. {describe_errors(answers)} {advice}")
     advice = "Check spec.endpoints, including http or https, and that pods in this namespace can reach them."
     return problem(UnmanagedReason.UNREACHABLE, f"No endpoint responds as etcd. {describe_errors(answers)} {advice}")

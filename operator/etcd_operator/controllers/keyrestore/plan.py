@@ -170,9 +170,10 @@ def _check_same_data(observed: Observation) -> KeyRestorePlan | None:
 
 
 def _check_writes_allowed(observed: Observation) -> KeyRestorePlan | None:
+    """The preview only reads, so it needs no permission."""
     assert observed.cluster is not None
     unmanaged = unmanaged_spec(observed.cluster)
-    if unmanaged is None or unmanaged.allow_undelete:
+    if unmanaged is None or unmanaged.allow_undelete or observed.restore.spec.confirm is None:
         return None
     cause = f"{observed.restore.spec.cluster_ref} does not allow writes. Set its spec.allowUndelete, and try again."
     return _fail(observed, RestoreReason.CLUSTER_INACTIVE, cause)

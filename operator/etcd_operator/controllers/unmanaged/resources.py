@@ -47,6 +47,8 @@ def monitor_deployment(etcd: UnmanagedEtcd, image: str) -> Manifest:
         password=reach.password,
     )
     access = reach.add_to(StoreAccess(env=({"name": TASK_VARIABLE, "value": json.dumps(asdict(task))},)))
+    # The kubelet empties an optional volume when its Secret is deleted, so that the next check reports the loss.
+    volumes = [{**volume, "secret": {**volume["secret"], "optional": True}} for volume in access.volumes]
     container = with_report_port(store_container(access, image, "monitor", "monitor"))
     container["livenessProbe"]["initialDelaySeconds"] = 30
     pod = helper_pod(
@@ -57,7 +59,7 @@ def monitor_deployment(etcd: UnmanagedEtcd, image: str) -> Manifest:
             "restartPolicy": "Always",
             "terminationGracePeriodSeconds": 1,
             "securityContext": restricted_pod(AGENT_USER),
-            "volumes": list(access.volumes),
+            "volumes": volumes,
         },
         containers=[container],
     )

@@ -90,7 +90,7 @@ def _has_other_identity(observed: Observation, facts: EtcdFacts) -> bool:
 def _describe_other_data(observed: Observation, facts: EtcdFacts) -> str:
     status = observed.etcd.status
     if facts.cluster_id != status.cluster_id:
-        return f"etcd has the new cluster ID {facts.cluster_id}, as after a restore."
+        return f"etcd has the new cluster ID {facts.cluster_id}, as after a restore, or if spec.endpoints is wrong."
     if facts.data_id and status.internal.data_id not in (None, facts.data_id):
         return "The namespace kube-system in etcd has a new UID, as after a reinstall."
     if facts.revision < observed.backup_revision:

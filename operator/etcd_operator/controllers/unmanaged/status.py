@@ -37,9 +37,7 @@ def build_status(observed: Observation, rejection: str = "") -> UnmanagedEtcdSta
         status = status.model_copy(update={"certificate_expires_at": expiry})
     problem = _find_degradation(observed, status)
     ready = _ready_condition(observed, status, rejection)
-    degraded = ConditionState(
-        "Degraded", "False" if ready.status == "True" else "Unknown", UnmanagedReason.AS_EXPECTED, ""
-    )
+    degraded = ConditionState("Degraded", "False" if ready.status == "True" else "Unknown", ready.reason, "")
     if problem:
         degraded = ConditionState("Degraded", "True", problem.reason, problem.message)
     update = {
@@ -153,7 +151,10 @@ def _find_degradation(observed: Observation, status: UnmanagedEtcdStatus) -> Pro
         message = f"The client certificate {verb} at {timestamp(expiry)}. Renew it in Secret {etcd.spec.tls_ref.name}."
         return Problem(reason=UnmanagedReason.CERTIFICATE_EXPIRING, message=message)
     if silent := [member.name for member in status.members if member.url is None]:
-        message = f"No endpoint leads to member {list_names(silent)}. If it is running, add its URL to spec.endpoints."
+        message = (
+            f"Member {list_names(silent)} does not respond. Check that it runs, and that spec.endpoints has a URL for "
+            "it that pods can reach."
+        )
         return Problem(reason=UnmanagedReason.MEMBER_UNREACHABLE, message=message)
     if problems := helper_problems(etcd.spec.helpers, "spec.helpers"):
         return Problem(reason=UnmanagedReason.INVALID_SPEC, message=sentences(*problems, "The template is ignored."))

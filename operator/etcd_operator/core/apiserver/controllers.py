@@ -33,10 +33,10 @@ _HOSTED_COMMAND = (
 )
 #: For an undelete. The operator can run in the cluster of that etcd, where no pod starts without the scheduler.
 UNMANAGED_RESTART_ADVICE = (
-    "The operator cannot restart kube-controller-manager, whose garbage collector can delete restored objects. Stop it"
-    " before the keys are written, and start it afterward. If they already are, restart it now. Keep kube-scheduler"
-    " running, because a pod writes the keys. With kubeadm, run `mv /etc/kubernetes/manifests/"
-    "kube-controller-manager.yaml /etc/kubernetes/` on each control plane node, and later move the file back."
+    "The operator cannot restart kube-controller-manager, whose garbage collector can delete restored objects. It must"
+    " be stopped while the keys are written, or else be restarted at once. Keep kube-scheduler running, because a pod"
+    " writes the keys. With kubeadm, run `mv /etc/kubernetes/manifests/kube-controller-manager.yaml /etc/kubernetes/`"
+    " on each control plane node, and later move the file back."
 )
 
 

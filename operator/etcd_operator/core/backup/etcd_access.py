@@ -95,8 +95,8 @@ def reference_to(cluster: EtcdCluster) -> EtcdReference:
 
 
 def describe_missing(reference: EtcdReference) -> str:
-    hint = " For an UnmanagedEtcd, also set spec.clusterRef.kind." if reference.kind == "EtcdCluster" else ""
-    return f"{reference} does not exist in this namespace.{hint}"
+    hint = " (a reference to an UnmanagedEtcd needs spec.clusterRef.kind)" if reference.kind == "EtcdCluster" else ""
+    return f"{reference} does not exist in this namespace{hint}."
 
 
 def address_of(url: str) -> str:

@@ -82,4 +82,4 @@ def _advise_on_undoing(deletion: MassDeletion, undelete_command: str) -> str:
     if undelete_command and 0 < len(names) <= _MAX_NAMESPACES and not any(" " in name for name in names):
         flags = shlex.join(f"--kube-namespace={name}" for name in names)
         return f"To preview an undelete, run: {undelete_command} {flags} --at {deletion.revision_before}"
-    return "To undo it, pass that point to kubectl etcd restore, or to undelete with the objects or the prefix."
+    return "To undo it, run kubectl etcd undelete with that point and the objects or the prefix, or restore that point."

@@ -370,6 +370,7 @@ def request_undelete(world: Simulation, *, allowed: bool) -> frozenset[str]:
 
 def test_undelete_is_refused_unless_it_is_allowed(world: Simulation) -> None:
     keys = request_undelete(world, allowed=False)
+    assert world.phase(*UNDELETE) == "AwaitingConfirmation", "The preview only reads."
     world.user.confirm_key_restore("host-keys")
     world.settle()
     assert world.phase(*UNDELETE) == "Failed"
