@@ -4,6 +4,7 @@ Tests can check what Kubernetes stores and rejects. Nothing garbage-collects obj
 Each process is stopped through its own handle.
 """
 
+import base64
 import contextlib
 import http.client
 import ipaddress
@@ -89,6 +90,14 @@ class ApiServer:
     @property
     def admin_kubeconfig(self) -> Path:
         return self.kubeconfig("admin", ["system:masters"])
+
+    def flattened_kubeconfig(self) -> dict[str, Any]:
+        """Return the administrator's kubeconfig with its certificates embedded, as a Secret needs it."""
+        config: dict[str, Any] = json.loads(self.admin_kubeconfig.read_text())
+        cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
+        for section, key in ((cluster, "certificate-authority"), (user, "client-certificate"), (user, "client-key")):
+            section[f"{key}-data"] = base64.b64encode(Path(section.pop(key)).read_bytes()).decode()
+        return config
 
     def tls(self) -> ssl.SSLContext:
         """Return a client TLS context that trusts the server and authenticates as the administrator."""

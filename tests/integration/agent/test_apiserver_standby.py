@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import json
 import ssl
 import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field, replace
+from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
@@ -159,9 +161,7 @@ async def kubelet(tls: Path, read_log: Callable[[web.Request], str]) -> AsyncIte
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_fenced_api_server_serves_heartbeats_and_restarts(
-    tmp_path: Path, version: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_fenced_api_server_serves_heartbeats_and_restarts(tmp_path: Path, version: str) -> None:
     """After a reboot, a kubelet that uses only its own API server needs that server to find the agent's pod."""
     heartbeat, queries = Heartbeat(state="Waiting"), []
 
@@ -188,18 +188,17 @@ async def test_fenced_api_server_serves_heartbeats_and_restarts(
                 await kube.create({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
                 await kube.create(agent_secret("n1", task, {}))
                 await kube.create(agent_pod("n1", task, {}, binding="b", image="agent", settings=HelperSpec()))
+                secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "admin", "namespace": KUBE_SYSTEM}}
+                await kube.create(secret | {"stringData": {"kubeconfig": json.dumps(server.flattened_kubeconfig())}})
                 await etcd.client.raise_alarm(etcd.endpoint("m0"), fence_alarm(FENCE))
                 with pytest.raises(Unavailable):
                     await kube.delete(PODS, KUBE_SYSTEM, agent_name("n1"))
 
-                planes = ControlPlanes(kube)
-
-                async def connect(*_: object) -> object:
-                    return kube
-
-                monkeypatch.setattr(planes, "_connect", connect)
+                planes = ControlPlanes(kube, [ip_network("127.0.0.0/8")])
+                stack.push_async_callback(planes.forget, KUBE_SYSTEM, "b")
                 migration = BindingMigration(name="m", stage="Standby", fence_id="1", source_cluster_id="2")
-                metadata = {"annotations": {MIGRATION_INSTRUCTIONS: migration.to_annotation()}}
+                annotations = {MIGRATION_INSTRUCTIONS: migration.to_annotation()}
+                metadata = {"name": "b", "namespace": KUBE_SYSTEM, "annotations": annotations}
                 target = {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}
                 spec = {"clusterRef": {"name": "a"}, "target": target}
                 plane = await planes.observe(ApiServerBinding.model_validate({"metadata": metadata, "spec": spec}))

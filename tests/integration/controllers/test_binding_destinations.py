@@ -3,8 +3,6 @@
 All pod IPs are 127.0.0.1, so the etcd is reachable in every case. Only the operator's checks keep it from being read.
 """
 
-import asyncio
-import base64
 from collections.abc import AsyncIterator, Sequence
 from ipaddress import ip_network
 from pathlib import Path
@@ -146,10 +144,8 @@ async def test_data_is_compared_only_in_own_namespace(
 async def test_kubeconfig_reaches_only_allowed_addresses_and_reveals_no_ports(
     kube: Kube, namespace: str, api_server: ApiServer
 ) -> None:
-    config = yaml.safe_load(api_server.admin_kubeconfig.read_text())
-    cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
-    for section, key in ((cluster, "certificate-authority"), (user, "client-certificate"), (user, "client-key")):
-        section[f"{key}-data"] = base64.b64encode(await asyncio.to_thread(Path(section.pop(key)).read_bytes)).decode()
+    config = api_server.flattened_kubeconfig()
+    cluster = config["clusters"][0]["cluster"]
     spec = {"clusterRef": {"name": "a"}, "target": {"kubeadm": {"kubeconfigRef": {"name": "admin"}}}}
     binding = ApiServerBinding.model_validate({"metadata": {"name": "b", "namespace": namespace}, "spec": spec})
 
