@@ -152,7 +152,7 @@ def test_plain_etcd_gets_deleted_keys_back(plain: Unmanaged) -> None:
     preview = plain.run(
         f"kubectl etcd undelete {NAME} {selection} -n {NAMESPACE} --identity-secret backup-key --dry-run"
     )
-    assert f"{len(SETTINGS)} keys" in preview, "A preview needs no spec.allowUndelete."
+    assert all(key in preview for key in SETTINGS), "A preview needs no spec.allowUndelete."
     plain.undelete(selection)
     assert keys_of(root) >= {*SETTINGS, "/app/after-deletion"}
 
