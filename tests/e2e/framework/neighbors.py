@@ -58,5 +58,9 @@ def run_cleaner(cluster: Cluster, namespace: str) -> Iterator[list[str]]:
 
 
 def _is_finished(item: Manifest) -> bool:
-    phase = item.get("status", {}).get("phase")
-    return phase in ("Succeeded", "Failed") or is_true(item, "Complete") or is_true(item, "Failed")
+    status = item.get("status", {})
+    # The operator acts on a container's exit, which the kubelet reports before the phase. If the staging pods exit
+    # together, a cleaner that waits for the phase never gets one.
+    if item["metadata"]["name"].endswith("-restore") and (containers := status.get("containerStatuses")):
+        return all("terminated" in container["state"] for container in containers)
+    return status.get("phase") in ("Succeeded", "Failed") or is_true(item, "Complete") or is_true(item, "Failed")
