@@ -24,6 +24,7 @@ NODE_PACKAGES = {
     "util-linux": "nsenter",
     "mount": "mount",
     "kmod": "modprobe",
+    "procps": "pgrep",
 }
 
 #: Host packages that image builds use.

@@ -433,6 +433,7 @@ def destroy_etcd(guest: Guest) -> float:
 
 def restore_control_plane(host: Unmanaged, guest: Guest) -> None:
     run_on_all_nodes(guest, commands(RESTORE_GUIDE, "mkdir -p ../stopped"))
+    run_on_all_nodes(guest, "! pidof etcd kube-apiserver kube-controller-manager kube-scheduler")
     printed = host.build_snapshot()
     nodes = guest.local.nodes
     for node in nodes:
@@ -487,7 +488,8 @@ def test_kubeadm_namespace_is_found_and_returns_with_its_uids(host: Unmanaged, g
 
     assert re.search(r"keys were deleted in namespace .*shop", host.find_deletions())
     try:
-        run_on_all_nodes(guest, commands(BACKUP_GUIDE, "while pidof kube-controller-manager"))
+        run_on_all_nodes(guest, commands(BACKUP_GUIDE, "while pgrep"))
+        run_on_all_nodes(guest, "! pidof kube-controller-manager")
         host.undelete("namespace/shop")
     finally:
         run_on_all_nodes(guest, commands(BACKUP_GUIDE, "mv /etc/kubernetes/kube-controller-manager.yaml"))
