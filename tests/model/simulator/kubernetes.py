@@ -82,6 +82,8 @@ class Controllers:
         #: How long a member's volume takes to attach to each new pod, and whether Warning events report that.
         self.attach_time = timedelta()
         self.warns_while_attaching = True
+        #: The pods whose volumes attach at once, whatever `attach_time` says.
+        self.fast_pods: set[str] = set()
         #: How long a container runs if etcd fails to start. Without data, a real etcd first asks each of its peers.
         self.exit_delay = timedelta()
         #: The names of the sidecars that crash, in any pod that has them.
@@ -434,7 +436,7 @@ class Controllers:
 
     def _attach_volume(self, pod: Manifest) -> bool:
         """Return whether the volume of a scheduled pod is attached. Only a pod that had to wait gets the condition."""
-        is_attached = Pod(pod).age(self._clock()) >= self.attach_time
+        is_attached = Pod(pod).name in self.fast_pods or Pod(pod).age(self._clock()) >= self.attach_time
         was_waiting = Pod(pod).condition(_SANDBOX_READY).status == "False"
         if is_attached == was_waiting:
             changed_at = timestamp(self._clock())

@@ -195,6 +195,9 @@ def test_joining_member_that_reaches_no_peer_is_not_reported_as_data_loss() -> N
 
     assert "DataMissing" not in str(world.cluster)
     assert "DNS" in messages(world)
+    assert condition(world, "Degraded")["reason"] != "MembersUnhealthy", "DNS records of new pods take a few seconds."
+    run(world, 100)
+    assert condition(world, "Degraded")["reason"] == "MembersUnhealthy"
 
 
 def test_out_of_memory_stays_the_cause_until_the_members_have_a_leader() -> None:

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from model.scenarios.builders import condition, spec, steady_cluster
+from model.scenarios.builders import condition, run_for, spec, steady_cluster
 from model.scenarios.operations import OPERATIONS, change, run_to, status
 from model.simulator.advice import messages_of
 from model.simulator.kubernetes import ATTACH_ERROR
@@ -81,3 +81,27 @@ def test_attachment_that_never_succeeds_is_explained(operation: str, warns: bool
     if warns:
         assert condition(world, "Degraded")["status"] == "True" or world.restore.get("error")
     world.settle()
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["in time", "late"])
+@pytest.mark.parametrize("operation", ["restore", "retained volumes"])
+def test_member_that_starts_after_the_others_causes_a_warning_only_if_it_is_late(operation: str, is_late: bool) -> None:
+    world = begin(operation, timedelta(seconds=200 if is_late else 20), warns=False)
+    world.kubernetes.fast_pods = {"a-0", "a-1", "a-0-restore", "a-1-restore", "a-2-restore"}
+    world.operator.events.clear()
+    for _ in range(100):
+        world.reconcile()
+        world.tick(5)
+        assert status(world)["phase"] != "Ready" or all(member["healthy"] for member in status(world)["members"])
+    warnings = [event for event in world.operator.events if event.startswith("Warning Members")]
+    assert bool(warnings) == is_late, warnings
+    assert status(world)["phase"] == "Ready"
+
+
+def test_even_number_of_voters_during_a_scale_up_causes_no_warning() -> None:
+    world = begin("membership change", timedelta(seconds=20), warns=False)
+    world.kubernetes.fast_pods = {"a-3"}
+    run_for(world, 60)
+    assert status(world)["readyMembers"] == 5
+    assert any(event.startswith("Normal MembersIncomplete") for event in world.operator.events)
+    assert not [event for event in world.operator.events if event.startswith("Warning")]

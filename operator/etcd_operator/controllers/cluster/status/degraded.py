@@ -19,7 +19,7 @@ from etcd_operator.controllers.cluster.state.etcd_errors import denied_read
 from etcd_operator.controllers.cluster.state.failures import describe_failures
 from etcd_operator.controllers.cluster.state.members import MemberState
 from etcd_operator.controllers.cluster.state.proxies import proxy_problem
-from etcd_operator.controllers.cluster.status.expected_outages import is_outage_planned, is_starting
+from etcd_operator.controllers.cluster.status.expected_outages import is_first_start, is_outage_planned, is_starting
 from etcd_operator.controllers.cluster.status.progressing import first_member_problem
 from etcd_operator.controllers.cluster.status.reports import Reports
 from etcd_operator.core.kube.conditions import ConditionState
@@ -102,7 +102,8 @@ def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem |
     if report := reports.first(ReportKind.URGENT) or reports.first(ReportKind.WRITES_REJECTED):
         return _degraded(report.reason, report.message)
     members = state.membership
-    if unhealthy := [member for member in members.unhealthy if not is_outage_planned(state, member)]:
+    unavailable = [member for member in members.unhealthy if not is_first_start(state, member)]
+    if unhealthy := [member for member in unavailable if not is_outage_planned(state, member)]:
         return _degraded(Reason.MEMBERS_UNHEALTHY, _describe_unhealthy(reports, unhealthy))
     if problem := rejection or reverted_rollout(state) or reports.first(ReportKind.NEEDS_ATTENTION):
         return _degraded(problem.reason, problem.message)
@@ -112,8 +113,10 @@ def _after_bootstrap(state: ClusterState, reports: Reports, rejection: Problem |
         return _degraded(Reason.MEMBERS_INCOMPLETE, message)
     if busy := [member for member in members.unhealthy if member.is_defragmenting]:
         return _not_degraded(busy[0].unhealthy_reason, describe_failures(members.unhealthy))
-    if restarting := [member.name for member in members.unhealthy]:
+    if restarting := [member.name for member in unavailable]:
         return _not_degraded(Reason.RESTARTING_MEMBERS, f"A planned restart of {', '.join(restarting)} is in progress.")
+    if members.unhealthy:
+        return _not_degraded(Reason.STARTING, describe_failures(members.unhealthy))
     if proxies := proxy_problem(state):
         return _degraded(Reason.PROXIES_UNHEALTHY, proxies)
     if report := reports.first(ReportKind.MINOR):

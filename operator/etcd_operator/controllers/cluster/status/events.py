@@ -103,6 +103,8 @@ def _condition_event(old: Condition | None, new: Condition) -> Event | None:
         case "Available", _:
             is_expected = old is None or new.reason in EXPECTED_OUTAGE_REASONS
             return Event(type="Normal" if is_expected else "Warning", reason=new.reason, message=new.message)
+        case "Degraded", _ if new.reason == Reason.MEMBERS_INCOMPLETE:  # Every scale-up passes through this state.
+            return Event(type="Normal", reason=new.reason, message=new.message)
         case "Degraded", _ if new.status == "True" or new.reason == Reason.SLOW_DISK:
             return Event(type="Warning", reason=new.reason, message=new.message)
         case "Degraded", "False" if new.reason in {Reason.MEMBERS_COLOCATED, Reason.QUOTA_NEARLY_FULL} or (

@@ -54,6 +54,23 @@ def is_outage_planned(state: ClusterState, member: MemberState) -> bool:
     return pod is None or state.observed.at - (pod.deleted_at or pod.created_at) < _start_timeout(state, member)
 
 
+def is_first_start(state: ClusterState, member: MemberState) -> bool:
+    """Whether the member is starting for the first time on its data, and not for too long.
+
+    The members of a new or restored cluster do not start at the same instant. A new learner exits if it starts before
+    its peers can be resolved or reached, and the kubelet retries.
+    """
+    status, pod = state.observed.cluster.status, member.pod
+    was_healthy = any(reported.name == member.name and reported.healthy for reported in status.members)
+    if pod is None or pod.is_ready or was_healthy or _is_reported_unhealthy(state, member):
+        return False
+    if member.role == "Learner":
+        is_expected = member.unhealthy_reason == Reason.PEERS_UNREACHABLE
+    else:
+        is_expected = status.phase in ("Creating", "Restoring") and not member.lasting_problem
+    return is_expected and pod.age(state.observed.at) < _start_timeout(state, member)
+
+
 def is_only_member_restarting(state: ClusterState) -> bool:
     """Whether a planned restart of the only member explains the outage. The time limit also covers a missing pod."""
     members = state.membership.members
