@@ -183,19 +183,18 @@ def _unmanaged_facts(overview: Overview, etcd: UnmanagedEtcd) -> Iterator[tuple[
         yield "Certificate", f"valid until {moment(expiry, overview.now)}"
     yield "Undelete", "allowed" if etcd.spec.allow_undelete else "not allowed (spec.allowUndelete)"
     yield from _backup_facts(overview)
-    for schedule in overview.schedules or ():
-        for window in (schedule.status.recovery_windows or ())[-1:]:
-            period = f"{timestamp(window.start)} to {timestamp(window.end) or 'now'}"
-            yield "Recovery window", f"{period}, schedule {schedule.metadata.name}"
     yield from _unreadable_facts(overview)
 
 
-def _backup_facts(overview: Overview) -> Iterator[tuple[str, Text]]:
+def _backup_facts(overview: Overview) -> Iterator[tuple[str, Text | str]]:
     yield "Last backup", _last_backup(overview)
     if backup := failed_backup(overview):
         yield "Failed backup", _related(backup)
     for schedule in overview.schedules or ():
         yield "Schedule", _related(schedule)
+        for window in (schedule.status.recovery_windows or ())[-1:]:
+            period = f"{timestamp(window.start)} to {timestamp(window.end) or 'now'}"
+            yield "Recovery window", period
 
 
 def _unreadable_facts(overview: Overview) -> Iterator[tuple[str, Text]]:
