@@ -56,8 +56,10 @@ def _use_existing_cluster(options: argparse.Namespace, screen: Screen) -> DemoCo
     # change the same members.
     if not all(map(_is_from_demo, installed)) or _has_other_etcd_clusters(demo):
         namespace = find_ready_operator(installed)["metadata"]["namespace"]
-        screen.remark(f"The demo uses the operator in the namespace {namespace}, and ignores --image.")
+        screen.remark(f"The demo uses the operator in the namespace {namespace}, and installs none.")
         return demo
+    if not options.image:
+        raise DemoError("To install the operator, the demo needs --image, an operator image that the cluster can pull.")
     screen.output(OPERATOR_CHANGES.format(kubectl=kubectl))
     _install_operator(demo, options.image)
     return demo

@@ -44,8 +44,6 @@ def parse(argv: list[str] | None = None) -> argparse.Namespace:
     if options.kubeconfig:
         if options.kubernetes or options.nodes:
             parser.error("--kubernetes and --nodes apply only to the local cluster")
-        if not options.image:
-            parser.error("--kubeconfig requires --image, an operator image that the cluster can pull")
         if not options.kubeconfig.is_file():
             parser.error(f"the kubeconfig {options.kubeconfig} does not exist or is not a file")
         if shutil.which("kubectl") is None:

@@ -65,7 +65,7 @@ def test_existing_cluster_needs_no_local_prerequisites(monkeypatch: pytest.Monke
     monkeypatch.setattr(shutil, "which", lambda name: name)
     kubeconfig = tmp_path / "kubeconfig"
     kubeconfig.touch()
-    assert options.parse(["--kubeconfig", str(kubeconfig), "--image", "operator:1"]).kubeconfig == kubeconfig
+    assert options.parse(["--kubeconfig", str(kubeconfig)]).kubeconfig == kubeconfig
 
 
 def test_undo_command_removes_only_packages_that_were_missing(monkeypatch: pytest.MonkeyPatch) -> None:
