@@ -58,7 +58,7 @@ def test_etcd_of_a_helm_chart_leads_to_a_migration_or_an_import(world: World, le
     message = condition(world, "Ready")["message"]
     assert "kubectl etcd migrate start" in message
     assert "import a snapshot" in message
-    assert "restore the annotations" not in message
+    assert "restore its annotations" not in message
     # With the label, the deletion of this EtcdCluster can delete the claim.
     assert (f"remove its label {n.CLUSTER_LABEL}" in message) == (leftovers == "labeled")
     overview = Overview(cluster=EtcdCluster.model_validate(world.cluster), now=world.now, scope="-n ns")
