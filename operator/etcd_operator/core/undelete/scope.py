@@ -108,7 +108,7 @@ def _api_server_prefix(selection: Selection, layout: KeyLayout) -> bytes:
     if len(candidates) == 1:
         return candidates[0]
     if not layout.prefixes:
-        raise RefusedError("The backup has no namespace kube-system of any API server. Select keys only by a prefix.")
+        raise RefusedError("The backup has no Kubernetes objects. Use another etcd, or select keys only by a prefix.")
     names = list_names(sorted(map(printable, layout.prefixes)))
     raise RefusedError(f"Specify the key prefix of one API server. The backup has these: {names}.")
 
