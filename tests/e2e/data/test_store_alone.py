@@ -86,7 +86,7 @@ def test_rebuild_does_not_take_a_drill_for_the_original(etcd: Etcd, s3: S3Server
     etcd.apply(members=1, bootstrap={"from": source})
     message = etcd.wait_condition("BackupUnavailable", "2 timelines", timeout=90)
     assert re.search(r"a drill or a failover\): `[^`]* --from drill ", message), message
-    revision = re.findall(r"keys: `[^`]* --from original --at (\d+)", message)[0]
+    revision = re.findall(r"1 key: `[^`]* --from original --at (\d+)", message)[0]
     etcd.create(members=1, bootstrap={"from": {**source, "name": "original", "revision": int(revision)}})
     assert etcd.read("writer") == "original"
 
