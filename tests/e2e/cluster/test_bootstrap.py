@@ -115,5 +115,5 @@ def interrupt_bootstrap(etcd: Etcd, fault: Callable[[Etcd, LocalCluster], None],
 def test_cluster_applied_before_operator_starts_is_created(etcd: Etcd) -> None:
     with suspend_operator(etcd.cluster):
         etcd.apply(members=1)
-        assert etcd.status() == {}
+        assert etcd.status() == {"observedGeneration": -1}
     etcd.wait_available()

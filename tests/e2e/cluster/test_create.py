@@ -10,6 +10,7 @@ import yaml
 from devtools import environment, feed, kube
 from devtools.project import OPERATOR, ROOT
 from e2e.framework.cluster import SMALL_RESOURCES, Cluster, Etcd, Manifest, condition_of, fresh_namespace, is_ready_pod
+from etcd_operator.controllers.cluster.operations.tls.reload import SECRET_PROPAGATION_DELAY
 from localcluster.cluster import Cluster as LocalCluster
 
 #: How long a cluster in steady state is watched for writes. This spans several reconciles.
@@ -127,9 +128,10 @@ def test_claims_record_cluster_and_member_ids(plain: Etcd) -> None:
 @pytest.mark.slow
 def test_steady_state_causes_no_writes(plain: Etcd) -> None:
     etcd = plain
-    # Let the bootstrap finish. Steady state begins after five seconds without a change.
-    for _ in range(12):
-        if etcd.cluster.stays_unchanged("etcdclusters", etcd.namespace, timeout=5):
+    # Let the bootstrap finish. Its last write is the second refresh of the certificates.
+    quiet_seconds = SECRET_PROPAGATION_DELAY.total_seconds() + 2
+    for _ in range(5):
+        if etcd.cluster.stays_unchanged("etcdclusters", etcd.namespace, timeout=quiet_seconds):
             break
     else:
         pytest.fail("the status keeps changing")
