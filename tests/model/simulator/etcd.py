@@ -184,6 +184,8 @@ class Process:
     fsyncs: Timings = field(default_factory=Timings)
     #: Whether it started during a DNS outage that still lasts, and so knows no peer's address.
     lacks_addresses: bool = False
+    #: The IDs of the peers that it counts as disconnected, although it exchanges messages with them.
+    inactive_peers: set[int] = field(default_factory=set)
     #: On a leader, the last known log length of every member, including disconnected ones.
     matches: dict[int, int] = field(default_factory=dict)
     #: On a leader, the number of steps for which the enabled downgrade has been complete.

@@ -220,7 +220,8 @@ class ModelClient:
         if len(local_membership.voters) > 1:
             if not learner and local_membership.started_voters < new_quorum:
                 raise EtcdError(ErrorKind.NOT_ENOUGH_STARTED, "too few voters have started")
-            if self._is_unsettled() or len(self._connected(process) & local_membership.voters) < new_quorum:
+            connected = self._connected(process) - process.inactive_peers
+            if self._is_unsettled() or len(connected & local_membership.voters) < new_quorum:
                 raise EtcdError(ErrorKind.UNHEALTHY_CLUSTER, "unhealthy cluster")
         leader = self._leader(process)
         membership = leader.data.membership
@@ -238,7 +239,7 @@ class ModelClient:
 
     def _remove(self, endpoint: Endpoint, removed: int) -> MemberList:
         process = self._reach_as_root(endpoint)
-        local_membership, connected = process.data.membership, self._connected(process)
+        local_membership, connected = process.data.membership, self._connected(process) - process.inactive_peers
         if removed not in local_membership.learners:
             left = RaftMembership(
                 {member: local_membership.members[member] for member in local_membership.voters - {removed}}

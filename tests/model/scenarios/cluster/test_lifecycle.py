@@ -86,6 +86,18 @@ def test_running_cluster_is_scaled(world: World, before: int, after: int, policy
     assert len(world.store.all(CLAIM)) == (after if policy == "Delete" else max(before, after))
 
 
+@pytest.mark.parametrize("after", [1, 5])
+def test_cluster_is_scaled_although_the_leader_counts_a_peer_as_disconnected(world: World, after: int) -> None:
+    world.apply(spec(3))
+    world.settle()
+    (leader,) = world.etcd.leaders.values()
+    assert leader.name != "a-0"
+    leader.inactive_peers.add(world.etcd.processes["a-0"].data.member_id)
+    world.apply(spec(after))
+    world.settle()
+    assert len(world.membership.voters) == after
+
+
 @pytest.mark.parametrize("expandable", [True, False])
 def test_volume_expansion_replaces_members_only_if_necessary(world: World, expandable: bool) -> None:
     world.apply(spec(3))

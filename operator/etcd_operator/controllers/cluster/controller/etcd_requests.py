@@ -14,7 +14,7 @@ from etcd_operator.controllers.cluster.state.observation import (
     Observation,
     RequestResult,
 )
-from etcd_operator.core.etcd.errors import EtcdError
+from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
 
 #: Pause in all requests after a failure that may be transient. Rules that do not need etcd run in the meantime.
 PAUSE_SECONDS = 0.5
@@ -28,6 +28,7 @@ class RecentRequests:
     def __init__(self) -> None:
         self._paused_until = 0.0
         self._pause_reason = ""
+        self._refused_changes = 0
         self._unconfirmed: list[EtcdStep] = []
         self._last_result: RequestResult | None = None
         self._leader_moves: tuple[LeaderMove, ...] = ()
@@ -39,7 +40,11 @@ class RecentRequests:
             _with_result(move, observed) for move in self._leader_moves if observed.at - move.at < LEADER_MOVE_MEMORY
         )
         return replace(
-            observed, etcd_request_pause=pause, last_result=self._last_result, leader_moves=self._leader_moves
+            observed,
+            etcd_request_pause=pause,
+            refused_changes=self._refused_changes,
+            last_result=self._last_result,
+            leader_moves=self._leader_moves,
         )
 
     def pause(self, error: EtcdError, now: float) -> None:
@@ -51,11 +56,14 @@ class RecentRequests:
         """Record the result of a step. `error` is None on success."""
         if not isinstance(step, EtcdStep):
             return
+        if isinstance(error, EtcdError) and error.kind == ErrorKind.UNHEALTHY_CLUSTER:
+            self._refused_changes += 1
         if error is not None:
             if not (isinstance(error, EtcdError) and error.uncertain):
                 return  # etcd did not execute the request.
             self._unconfirmed.append(step)
         else:
+            self._refused_changes = 0
             self._remember_move(step)
         if step.attempt is not None:
             self._last_result = RequestResult(attempt=step.attempt, error=error)

@@ -243,10 +243,10 @@ class Membership:
         return tuple(member for member in self.members if member.role == "Learner")
 
     @property
-    def request_target(self) -> MemberState | None:
-        """The member to send requests to: a healthy voter that passed a linearizable read, preferably the leader."""
+    def request_targets(self) -> tuple[MemberState, ...]:
+        """The members that can receive requests: healthy voters that passed a linearizable read, the leader first."""
         candidates = [member for member in self.healthy if member.answer and member.answer.linearizable]
-        return self.leader if self.leader in candidates else next(iter(candidates), None)
+        return tuple(sorted(candidates, key=lambda member: member is not self.leader))
 
     def has_quorum_without(self, voter: MemberState) -> bool:
         """Whether the healthy voters would form a quorum after this voter's removal (invariant 1)."""

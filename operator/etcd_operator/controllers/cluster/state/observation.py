@@ -371,6 +371,8 @@ class Observation:
     accepted_mutations: Mapping[tuple[str, str], tuple[str, str]] = field(default_factory=dict)
     #: The error after which all requests to etcd pause briefly, or "" if they may be sent.
     etcd_request_pause: str = ""
+    #: How many requests have failed with `unhealthy cluster` since the last successful request to etcd.
+    refused_changes: int = 0
     #: How this operator process's last announced request to etcd ended.
     last_result: RequestResult | None = None
     #: Whether a pod is known to be saving or verifying a backup of this cluster.

@@ -85,7 +85,17 @@ def member_for_requests(state: ClusterState) -> MemberState | None:
         return None
     if state.observed.etcd_request_pause or _has_bootstrap_configuration(state):
         return None
-    return members.request_target
+    return next(iter(members.request_targets), None)
+
+
+def _member_for_change(state: ClusterState, removed: MemberState | None = None) -> MemberState:
+    """Return the member that receives an addition or a removal. Each refusal selects the next voter.
+
+    The receiving member checks its own connections. It counts a restarted peer as disconnected indefinitely if a dial
+    to the peer's old address fails after the new streams are established (etcd-io/etcd#14523).
+    """
+    targets = [member for member in state.membership.request_targets if member is not removed]
+    return targets[state.observed.refused_changes % len(targets)]
 
 
 def _has_bootstrap_configuration(state: ClusterState) -> bool:
@@ -194,6 +204,7 @@ def plan_member_removal(
         return move_leader(state, member, (*surplus, member), f"Member {member.name} is removed next. {reason}")
     if member is via_member:
         return None  # The leader is currently unknown.
+    via_member = _member_for_change(state, removed=member)
     step = RemoveMember(member=member.name, member_id=member.list_entry.id, via_member=via_member.name, reason=reason)
     return Plan.of(step)
 
@@ -224,8 +235,10 @@ def add_missing_members(state: ClusterState) -> Plan | None:
     The rule waits while too few voters are healthy for etcd to accept a new member, or while any member may have a
     stale member list.
     """
-    missing, via_member = missing_members(state), member_for_requests(state)
-    if via_member is None or not missing or lacks_voters_to_add_member(state) or _should_promote_first(state):
+    missing = missing_members(state)
+    if not missing or member_for_requests(state) is None:
+        return None
+    if lacks_voters_to_add_member(state) or _should_promote_first(state):
         return None
     if any(_is_joining(state, member) and not is_stuck_learner(state, member) for member in state.membership.members):
         return None
@@ -233,7 +246,7 @@ def add_missing_members(state: ClusterState) -> Plan | None:
         return None
     if _waits_for_restart(state) or _unmanaged_members(state) or members_with_stale_list(state):
         return None
-    name = missing[0]
+    name, via_member = missing[0], _member_for_change(state)
     reason = f"The cluster needs {name} because spec.members is {state.observed.cluster.spec.members}."
     step = AddMember(
         member=name,
