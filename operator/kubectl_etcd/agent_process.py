@@ -1,7 +1,6 @@
 """Runs an agent command whose output the plugin reads: on this computer, or through `kubectl exec`."""
 
 import json
-import os
 import subprocess
 import sys
 import tempfile
@@ -9,14 +8,11 @@ from collections.abc import Generator, Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
 
-from etcd_operator.api.store import Store
 from etcd_operator.core.backup.encryption import parse_identities
-from etcd_operator.core.backup.store_access import local_store_settings, store_url
 from etcd_operator.core.helper.protocol import (
     IDENTITY_VARIABLE,
     PLUGIN_MISMATCH,
     PLUGIN_PROTOCOL_FLAG,
-    STORE_VARIABLE,
     Failed,
     parse_result,
 )
@@ -24,7 +20,6 @@ from etcd_operator.core.keyspace.layout import printable
 from etcd_operator.core.problem import sentences
 from kubectl_etcd.cluster.kubectl import KubectlError, kill_after
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.store_file import read_store
 
 #: -P keeps the working directory out of the module search path.
 LOCAL_AGENT = (sys.executable, "-P", "-m", "etcd_operator.agent")
@@ -84,47 +79,6 @@ def check_agent_version(error: str) -> None:
     """Raise `CommandError` if the error is from an agent that predates the protocol flag or the subcommand."""
     if f"error: unrecognized arguments: {PLUGIN_PROTOCOL_FLAG}" in error or "invalid choice: '" in error:
         raise CommandError(PLUGIN_MISMATCH)
-
-
-def local_environment(store_path: Path) -> tuple[dict[str, str], str]:
-    """Return the environment of an agent that uses the user's own credentials, and the store's URL.
-
-    Args:
-        store_path: A file with the value of spec.store, or a directory with the files of a store.
-
-    Raises:
-        CommandError: The store is invalid, or no credentials were found.
-    """
-    if store_path.is_dir():
-        settings = {"kind": "volume", "folder": str(store_path.resolve())}
-        return {**os.environ, STORE_VARIABLE: json.dumps(settings)}, f"{store_path}/"
-    store = read_store(store_path)
-    if store.volume:
-        raise CommandError("--local cannot read a PVC. Copy its files to a directory, and pass that as --store.")
-    return {**os.environ, **_aws_credentials(store), STORE_VARIABLE: local_store_settings(store)}, store_url(store)
-
-
-def _aws_credentials(store: Store) -> dict[str, str]:
-    """Find the credentials as the AWS CLI does. The agent's library reads neither profiles nor SSO logins."""
-    if store.s3 is None:
-        return {}
-    from botocore.exceptions import BotoCoreError, ClientError
-    from botocore.session import Session
-
-    try:
-        found = Session().get_credentials()
-        credentials = found.get_frozen_credentials() if found else None
-    except (BotoCoreError, ClientError) as error:
-        raise CommandError(f"Cannot load the AWS credentials: {error}") from None
-    if credentials is None:
-        raise CommandError(
-            "No AWS credentials were found. Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
-        )
-    return {
-        "AWS_ACCESS_KEY_ID": credentials.access_key,
-        "AWS_SECRET_ACCESS_KEY": credentials.secret_key,
-        "AWS_SESSION_TOKEN": credentials.token or "",
-    }
 
 
 def link_identity(identity_file: Path, folder: Path) -> dict[str, str]:

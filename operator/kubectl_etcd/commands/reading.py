@@ -21,20 +21,14 @@ from etcd_operator.core.problem import sentences
 from etcd_operator.core.store.selection import WAITING_FOR_SEGMENT, Query
 from etcd_operator.core.store.windows import Target
 from kubectl_etcd import terminal
-from kubectl_etcd.agent_process import (
-    LOCAL_AGENT,
-    NO_RESULT_FILE,
-    AgentFailedError,
-    link_identity,
-    local_environment,
-    read_output,
-)
+from kubectl_etcd.agent_process import LOCAL_AGENT, NO_RESULT_FILE, AgentFailedError, link_identity, read_output
 from kubectl_etcd.cluster.agent import find_agent
 from kubectl_etcd.cluster.inventory import read_inventory
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands.store import read_place
 from kubectl_etcd.commands.temporary import start_pod
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.local_store import local_environment
 from kubectl_etcd.model.arguments import ReadOptions, command_without_point
 from kubectl_etcd.model.keyspace_pods import member_pod, reader_pod
 from kubectl_etcd.model.sources import default_place

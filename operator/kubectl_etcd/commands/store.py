@@ -25,7 +25,7 @@ from etcd_operator.core.store.listing import Catalog
 from etcd_operator.core.store.listing_log import parse_log
 from etcd_operator.core.store.selection import Query, snapshot_command
 from kubectl_etcd import terminal
-from kubectl_etcd.agent_process import LOCAL_AGENT, NO_RESULT_FILE, local_environment, read_output
+from kubectl_etcd.agent_process import LOCAL_AGENT, NO_RESULT_FILE, read_output
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.agent import find_agent
 from kubectl_etcd.cluster.inventory import read_inventory
@@ -33,6 +33,7 @@ from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands.backups import print_windows
 from kubectl_etcd.commands.temporary import run_agent
 from kubectl_etcd.errors import CommandError, break_after_commands
+from kubectl_etcd.local_store import local_environment
 from kubectl_etcd.model.arguments import Output
 from kubectl_etcd.model.recovery_windows import describe_interruptions, windows_of
 from kubectl_etcd.model.sources import Place, restore_command
