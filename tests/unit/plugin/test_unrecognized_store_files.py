@@ -134,8 +134,8 @@ async def test_renamed_backup_is_not_skipped(past: Past, operation: Callable[[Pa
 @pytest.mark.parametrize(
     ("files", "cause"),
     [
-        ({"new.json": '{"format": 2}'}, "has format 2"),
-        ({"new.json": '{"format": 2}', "new.1a2b3c4d.db.zst": ""}, "has format 2"),
+        ({"new.json": '{"format": 3}'}, "has format 3"),
+        ({"new.json": '{"format": 3}', "new.1a2b3c4d.db.zst": ""}, "has format 3"),
         ({"new.manifest": "", "new.1a2b3c4d.db.lz4": ""}, "new.1a2b3c4d.db.lz4 has a format"),
     ],
 )

@@ -45,7 +45,7 @@ from etcd_operator.core.compression import zstd
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
 from etcd_operator.core.kube.names import CLUSTER_ID, CLUSTER_RECORD, Manifest
 from etcd_operator.core.kube.views import KubeObject
-from etcd_operator.core.store.metadata import MANIFEST_FORMAT_VERSION, KeysHash
+from etcd_operator.core.store.metadata import MANIFEST_FORMAT_VERSION, NUMBERED_FORMAT_VERSION, KeysHash
 from etcd_operator.core.store.owners import OwnerRoles
 from etcd_operator.core.store.restore_history import Fork, with_site
 from etcd_operator.core.store.segments import HistoryMarker, Segment, Span, timeline_of
@@ -125,6 +125,7 @@ def describe_formats() -> dict[str, Any]:
     schema = _strip(TypeAdapter(ClusterRecord).json_schema(), "description", "title")
     return {
         f"manifest-{MANIFEST_FORMAT_VERSION}": json.loads(manifest.to_json()),
+        f"manifest-{NUMBERED_FORMAT_VERSION}": json.loads(replace(manifest, upload=2).to_json()),
         magic.decode(): {
             "name": replace(segment, checksum="0" * 32).name,
             "records": records.hex(),

@@ -12,6 +12,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data_name
 from etcd_operator.core.store.metadata import manifest_name
+from etcd_operator.core.store.presence import first_upload_name
 
 
 async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any]:
@@ -24,7 +25,9 @@ async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any
     is_ours = manifest is None or manifest.backup == backup
     names = [manifest_name(name)] if manifest is not None and is_ours else []
     # An incomplete backup has no manifest that says whether it is encrypted.
-    names += [data_name(name, backup, encrypted=encrypted) for encrypted in (False, True)]
+    data_files = [data_name(name, backup, encrypted=encrypted) for encrypted in (False, True)]
+    names += data_files
+    names += [file for file in await store.list() if file not in names and first_upload_name(file) in data_files]
     return {"deleted": is_ours, "freed": await store.delete(*names)}
 
 

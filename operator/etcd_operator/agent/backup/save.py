@@ -87,6 +87,12 @@ class Task:
     expected: Sequence[str] = ()
     #: For an UnmanagedEtcd, the fields of the `RaftPosition` of its timeline's last backup, if there is one.
     last_position: Mapping[str, Any] | None = None
+    #: The number in the name of the data file. Only the agent sets it.
+    upload: int = 1
+
+    @property
+    def data_name(self) -> str:
+        return data_name(self.name, self.backup_uid, encrypted=bool(self.recipients), upload=self.upload)
 
     def owns(self, manifest: BackupManifest) -> bool:
         """Return whether this EtcdBackup, or an earlier EtcdBackup of the same name, wrote the stored backup.
@@ -167,6 +173,9 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     except ChecksumRejectedError as error:
         print(f"{error} Trying again without a checksum header.")
         result = await _ensure_stored(task, store, client, progress)
+    except ObjectLockedError as error:  # An earlier attempt failed after its upload.
+        print(f"{error} Trying again with another file name.")
+        result = await _ensure_stored(await _with_unused_name(task, store), store, client, progress)
     try:
         locked_until = await store.locked_until(manifest_name(task.name))
     except StoreError as error:
@@ -175,6 +184,13 @@ async def save(task: Task, store: BackupStore, client: EtcdClient, progress: Pro
     if locked_until:
         result["locked_until"] = timestamp(locked_until)
     return await _survey(task, store, result) if task.schedule or task.expected else result
+
+
+async def _with_unused_name(task: Task, store: BackupStore) -> Task:
+    files = await store.list()
+    while task.data_name in files:
+        task = replace(task, upload=task.upload + 1)
+    return task
 
 
 async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dict[str, Any]:
@@ -249,7 +265,7 @@ async def store_snapshot(
     upload = Upload(source, task.recipients, progress)
     try:
         async with contextlib.aclosing(upload.packed_chunks()) as packed:
-            await store.write(data_name(task.name, task.backup_uid, encrypted=bool(task.recipients)), packed)
+            await store.write(task.data_name, packed)
     except Exception as error:
         if upload.failure is not None:
             raise snapshot_error(source.member, upload.failure) from error
@@ -267,6 +283,7 @@ async def store_snapshot(
         history=tuple(task.history),
         safety_snapshot=task.safety_snapshot,
         schedule=task.schedule,
+        upload=task.upload,
         **source.manifest_fields(),
         snapshot_bytes=upload.packer.snapshot.size,
         snapshot_sha256=upload.sha256,
@@ -319,7 +336,10 @@ async def _publish(task: Task, store: BackupStore, manifest: BackupManifest) -> 
         with contextlib.suppress(ObjectLockedError):
             await store.delete(manifest.data_name)
         return _reuse_existing(task, existing)
-    # A pod of the same EtcdBackup that was presumed dead wrote the manifest. The stored data is from this run.
+    # A pod of the same EtcdBackup that was presumed dead wrote the manifest, or the response to this run was lost.
+    if existing.upload != manifest.upload or existing.stored_sha256 == manifest.stored_sha256:
+        return _reuse_existing(task, existing)
+    # This run has replaced the data of that manifest.
     await store.put(manifest_name(task.name), content)
     return manifest.to_result()
 

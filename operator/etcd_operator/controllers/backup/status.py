@@ -91,11 +91,24 @@ def build_status(observed: Observation, report: BackupReport) -> EtcdBackupStatu
         observed_generation=backup.metadata.generation,
         phase=report.phase,
         message=report.message,
-        url=backup_url(backup.spec.store, backup.metadata.name, observed.backup_id, encrypted=bool(backup.recipients)),
+        url=_data_url(observed),
         conditions=backup_conditions(
             backup, report.phase, report.reason, report.message, observed.at, is_adopted=observed.is_adopted
         ),
         **fields,
+    )
+
+
+def _data_url(observed: Observation) -> str | None:
+    backup, manifest = observed.backup, observed.result or observed.stored_manifest or {}
+    if backup.status.verified and not manifest:  # The pods are gone.
+        return backup.status.url
+    return backup_url(
+        backup.spec.store,
+        backup.metadata.name,
+        observed.backup_id,
+        encrypted=bool(backup.recipients),
+        upload=manifest.get("upload", 1),
     )
 
 

@@ -66,11 +66,16 @@ def store_access(store: Store, name: str) -> StoreAccess:
     return replace(access, env=(*access.env, {"name": NAME_VARIABLE, "value": name}))
 
 
-def local_store_settings(store: Store) -> str:
-    """Return `STORE_VARIABLE` for a process outside Kubernetes, which has none of the Secrets that a store names."""
+def local_store_settings(store: Store, **overrides: Any) -> str:
+    """Return `STORE_VARIABLE` for a process outside Kubernetes, which has none of the Secrets that a store names.
+
+    Args:
+        overrides: Fields of `agent.store.settings.BucketSettings`.
+    """
     without_secrets = {"credentials_ref": None, "ca_ref": None}
     backends = {kind: backend.model_copy(update=without_secrets) for kind, backend in store if backend}
-    return str(_access(store.model_copy(update=backends)).env[0]["value"])
+    settings = json.loads(_access(store.model_copy(update=backends)).env[0]["value"])
+    return json.dumps(settings | overrides)
 
 
 def with_identity(access: StoreAccess, secret: str, *, optional: bool = False) -> StoreAccess:
@@ -138,9 +143,9 @@ def store_identity(store: Store) -> str:
     return f"{store_url(store)} {backend.endpoint or ''}" if backend else store_url(store)
 
 
-def backup_url(store: Store, name: str, uid: str, *, encrypted: bool) -> str:
+def backup_url(store: Store, name: str, uid: str, *, encrypted: bool, upload: int = 1) -> str:
     """Return the location of a backup's data for display, such as s3://bucket/prefix/name.1a2b3c4d.db.zst."""
-    return store_url(store) + data_name(name, uid, encrypted=encrypted)
+    return store_url(store) + data_name(name, uid, encrypted=encrypted, upload=upload)
 
 
 def backup_settings_problems(settings: HelperSpec, store: Store) -> list[str]:

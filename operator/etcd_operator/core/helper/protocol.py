@@ -169,9 +169,13 @@ def parse_result(termination_message: str) -> Succeeded | Failed | None:
     return None
 
 
-def data_name(backup: str, uid: str, *, encrypted: bool) -> str:
+def data_name(backup: str, uid: str, *, encrypted: bool, upload: int = 1) -> str:
     """Return the object name of the compressed snapshot.
 
     It includes the UID, because backups with the same name can run concurrently in other namespaces or clusters.
+
+    Args:
+        upload: Greater than 1 if the store has locked the files of earlier attempts.
     """
-    return f"{backup}.{uid[:8]}.db.zst{'.age' if encrypted else ''}"
+    number = f"-{upload}" if upload > 1 else ""
+    return f"{backup}.{uid[:8]}{number}.db.zst{'.age' if encrypted else ''}"

@@ -19,6 +19,8 @@ from etcd_operator.core.store.restore_history import Acceptance, timeline_id_of
 from etcd_operator.core.store.scheduled_names import parse_schedule_name
 
 MANIFEST_FORMAT_VERSION: Final = 1
+#: The version of a manifest with the field `upload`. All others keep version 1, which earlier releases can read.
+NUMBERED_FORMAT_VERSION: Final = 2
 #: Holds the SHA-256 of the other fields, which detects corruption in the store.
 DIGEST_FIELD: Final = "digest"
 #: The name of an EtcdKeyRestore's safety snapshot ends with this infix and an ID.
@@ -64,6 +66,7 @@ class BackupManifest:
         is_schedule_guessed: The manifest predates that field, so `schedule` is taken from the name. It is not stored.
         recipients: The age public keys that the data is encrypted for. Empty if it is not encrypted.
         verification_error: Why verification failed, or "". If it is set, the backup must not be restored.
+        upload: The number in the name of the data file. See `data_name`.
     """
 
     name: str
@@ -96,12 +99,13 @@ class BackupManifest:
     recipients: tuple[str, ...] = ()
     verified: str = "None"
     verification_error: str = ""
+    upload: int = 1
     format: int = MANIFEST_FORMAT_VERSION
 
     @property
     def data_name(self) -> str:
         """The object name of the backup's data."""
-        return data_name(self.name, self.backup, encrypted=bool(self.recipients))
+        return data_name(self.name, self.backup, encrypted=bool(self.recipients), upload=self.upload)
 
     @property
     def cluster_key(self) -> str:
@@ -130,6 +134,8 @@ class BackupManifest:
         """Return the fields for the agent's termination message, without the long fields that may not fit."""
         omitted = ("recipients", "history", "schedule", "has_marks", "is_schedule_guessed")
         result = {name: value for name, value in asdict(self).items() if name not in omitted}
+        if self.upload == 1:
+            del result["upload"]
         if self.timeline_id != self.cluster_id:
             result["timeline_id"] = self.timeline_id
         if position := self.raft_position:
@@ -142,6 +148,10 @@ class BackupManifest:
         """Serialize the manifest with a digest of its fields."""
         data = asdict(self)
         del data["is_schedule_guessed"]
+        if self.upload == 1:
+            del data["upload"]
+        else:
+            data["format"] = NUMBERED_FORMAT_VERSION
         if data.pop("has_marks"):
             data["marks"] = None
         return json.dumps({**data, DIGEST_FIELD: _digest(data)}, indent=1)
@@ -151,7 +161,7 @@ class BackupManifest:
         """Parse a stored manifest, ignoring unknown fields. Raises `UnreadableManifestError`."""
         try:
             data: dict[str, Any] = json.loads(text)
-            if (version := int(data["format"])) != MANIFEST_FORMAT_VERSION:
+            if (version := int(data["format"])) not in (MANIFEST_FORMAT_VERSION, NUMBERED_FORMAT_VERSION):
                 raise UnknownFormatError(
                     f"The backup has format {version}, which this release cannot read. Use a newer release."
                 )
@@ -175,7 +185,7 @@ class BackupManifest:
         except (KeyError, TypeError, ValueError, OverflowError) as error:
             raise UnreadableManifestError(f"The backup manifest cannot be read: {error}.") from None
         sizes = (manifest.snapshot_bytes, manifest.stored_bytes)
-        for item in (*sizes, manifest.revision, manifest.latest_revision, manifest.keys):
+        for item in (*sizes, manifest.revision, manifest.latest_revision, manifest.keys, manifest.upload):
             if not isinstance(item, int) or not 0 <= item < 2**63:
                 raise UnreadableManifestError(f"The backup manifest contains an invalid number: {item!r}.")
         # These fields are shown in terminals, and anyone who can write to the store can set them.

@@ -17,10 +17,16 @@ MAX_EXPECTED: Final = 1000
 MAX_REPORTED: Final = 5000
 #: See `core.helper.protocol.data_name`.
 DATA_NAME: Final = re.compile(r"([a-z0-9.-]+)\.[^.]+\.db\.zst(\.age)?")
+_UPLOAD_NUMBER: Final = re.compile(r"(\.[0-9a-f]{8})-[0-9]+(\.db\.zst(\.age)?)$")
+
+
+def first_upload_name(data_file: str) -> str:
+    """Return the name of a data file without the number of its upload."""
+    return _UPLOAD_NUMBER.sub(r"\1\2", data_file)
 
 
 def fingerprint(data_file: str) -> str:
-    return hashlib.sha256(data_file.encode()).hexdigest()[:8]
+    return hashlib.sha256(first_upload_name(data_file).encode()).hexdigest()[:8]
 
 
 def present_backups(files: Collection[str]) -> frozenset[str]:

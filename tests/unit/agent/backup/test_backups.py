@@ -210,8 +210,8 @@ async def test_interrupted_write_keeps_previous_file(tmp_path: Path) -> None:
 async def test_manifest_round_trips_and_rejects_unknown_formats(tmp_path: Path) -> None:
     _, manifest = await store_backup(tmp_path)
     assert BackupManifest.parse(manifest.to_json()) == manifest
-    with pytest.raises(UnreadableManifestError, match="format 2"):
-        BackupManifest.parse(replace(manifest, format=2).to_json())
+    with pytest.raises(UnreadableManifestError, match="format 3"):
+        BackupManifest.parse(replace(manifest, format=3).to_json())
     for garbage in ("", "[]", "{}", '{"format": 1}', manifest.to_json().replace("118", "x")[:-9]):
         with pytest.raises(UnreadableManifestError):
             BackupManifest.parse(garbage)

@@ -263,6 +263,16 @@ def test_full_size_is_reported_during_verification() -> None:
     assert (result.message, str(result.size)) == ("Verifying the snapshot (0%).", "25Mi")
 
 
+def test_url_names_the_upload_that_completed_the_backup() -> None:
+    message = json.dumps(agent_result({**SAVE_RESULT, "upload": 2}))
+    observed = backup_observation(job=job(), pods=(pod("Succeeded", message),))
+    report = evaluate_backup(observed, None)
+    result = build_status(observed, report)
+    assert result.url == "s3://etcd/tenant-a/nightly.0a1b2c3d-2.db.zst"
+    without_pods = replace(observed, backup=observed.backup.model_copy(update={"status": result}), pods=())
+    assert build_status(without_pods, report).url == result.url
+
+
 def test_backup_completes_when_agent_reports_success() -> None:
     observed = backup_observation(job=job(), pods=(pod("Succeeded", json.dumps(agent_result(SAVE_RESULT))),))
     result = build_status(observed, evaluate_backup(observed, None))
