@@ -244,14 +244,18 @@ spec:
                               pattern: ^[A-Za-z0-9-]+$
                               default: us-east-1
                             endpoint:
-                              description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                                for Amazon S3.
+                              description: |-
+                                URL of an S3-compatible service, such as https://s3.example:9000, or of a private endpoint of Amazon S3.
+
+                                Omit for the public endpoint of an AWS region, including those in China and in the European Sovereign Cloud.
                               type: string
                               maxLength: 512
                               pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                             pathStyle:
-                              description: Whether to put the bucket name in the request path, which all servers
-                                support, instead of the host name.
+                              description: |-
+                                Whether to put the bucket name in the request path instead of the host name.
+
+                                Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and Huawei OBS.
                               type: boolean
                               default: true
                             credentialsRef:
@@ -722,14 +726,18 @@ spec:
                                   maxLength: 63
                                   pattern: ^[A-Za-z0-9-]+$
                                 endpoint:
-                                  description: URL of an S3-compatible service, such as https://s3.example:9000.
-                                    Omit for Amazon S3.
+                                  description: |-
+                                    URL of an S3-compatible service, such as https://s3.example:9000, or of a private endpoint of Amazon S3.
+
+                                    Omit for the public endpoint of an AWS region, including those in China and in the European Sovereign Cloud.
                                   type: string
                                   maxLength: 512
                                   pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 pathStyle:
-                                  description: Whether to put the bucket name in the request path, which all servers
-                                    support, instead of the host name.
+                                  description: |-
+                                    Whether to put the bucket name in the request path instead of the host name.
+
+                                    Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and Huawei OBS.
                                   type: boolean
                                 credentialsRef:
                                   description: |-

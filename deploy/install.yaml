@@ -1300,8 +1300,12 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of an S3-compatible service, such as https://s3.example:9000. Omit for
-                          Amazon S3.
+                        description: 'URL of an S3-compatible service, such as https://s3.example:9000, or of a
+                          private endpoint of Amazon S3.
+
+
+                          Omit for the public endpoint of an AWS region, including those in China and in the European
+                          Sovereign Cloud.'
                         maxLength: 512
                         pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         type: string
@@ -1314,8 +1318,11 @@ spec:
                         type: string
                       pathStyle:
                         default: true
-                        description: Whether to put the bucket name in the request path, which all servers support,
-                          instead of the host name.
+                        description: 'Whether to put the bucket name in the request path instead of the host name.
+
+
+                          Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and Huawei
+                          OBS.'
                         type: boolean
                       prefix:
                         default: ''
@@ -2354,8 +2361,12 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of an S3-compatible service, such as https://s3.example:9000. Omit for
-                          Amazon S3.
+                        description: 'URL of an S3-compatible service, such as https://s3.example:9000, or of a
+                          private endpoint of Amazon S3.
+
+
+                          Omit for the public endpoint of an AWS region, including those in China and in the European
+                          Sovereign Cloud.'
                         maxLength: 512
                         pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                         type: string
@@ -2368,8 +2379,11 @@ spec:
                         type: string
                       pathStyle:
                         default: true
-                        description: Whether to put the bucket name in the request path, which all servers support,
-                          instead of the host name.
+                        description: 'Whether to put the bucket name in the request path instead of the host name.
+
+
+                          Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and Huawei
+                          OBS.'
                         type: boolean
                       prefix:
                         default: ''
@@ -3606,8 +3620,12 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                                  for Amazon S3.
+                                description: 'URL of an S3-compatible service, such as https://s3.example:9000,
+                                  or of a private endpoint of Amazon S3.
+
+
+                                  Omit for the public endpoint of an AWS region, including those in China and in
+                                  the European Sovereign Cloud.'
                                 maxLength: 512
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
@@ -3620,8 +3638,12 @@ spec:
                                 type: string
                               pathStyle:
                                 default: true
-                                description: Whether to put the bucket name in the request path, which all servers
-                                  support, instead of the host name.
+                                description: 'Whether to put the bucket name in the request path instead of the
+                                  host name.
+
+
+                                  Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS
+                                  and Huawei OBS.'
                                 type: boolean
                               prefix:
                                 default: ''
@@ -7195,8 +7217,12 @@ spec:
                                     - name
                                     type: object
                                   endpoint:
-                                    description: URL of an S3-compatible service, such as https://s3.example:9000.
-                                      Omit for Amazon S3.
+                                    description: 'URL of an S3-compatible service, such as https://s3.example:9000,
+                                      or of a private endpoint of Amazon S3.
+
+
+                                      Omit for the public endpoint of an AWS region, including those in China and
+                                      in the European Sovereign Cloud.'
                                     maxLength: 512
                                     pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                     type: string
@@ -7208,8 +7234,12 @@ spec:
                                     pattern: ^[A-Za-z0-9:/_.-]+$
                                     type: string
                                   pathStyle:
-                                    description: Whether to put the bucket name in the request path, which all servers
-                                      support, instead of the host name.
+                                    description: 'Whether to put the bucket name in the request path instead of
+                                      the host name.
+
+
+                                      Set it to false for services that refuse this, such as Alibaba OSS, Tencent
+                                      COS and Huawei OBS.'
                                     type: boolean
                                   prefix:
                                     description: Prefix for object names, such as tenant-a/. No slash is added,
@@ -7937,8 +7967,12 @@ spec:
                             - name
                             type: object
                           endpoint:
-                            description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                              for Amazon S3.
+                            description: 'URL of an S3-compatible service, such as https://s3.example:9000, or of
+                              a private endpoint of Amazon S3.
+
+
+                              Omit for the public endpoint of an AWS region, including those in China and in the
+                              European Sovereign Cloud.'
                             maxLength: 512
                             pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                             type: string
@@ -7951,8 +7985,12 @@ spec:
                             type: string
                           pathStyle:
                             default: true
-                            description: Whether to put the bucket name in the request path, which all servers support,
-                              instead of the host name.
+                            description: 'Whether to put the bucket name in the request path instead of the host
+                              name.
+
+
+                              Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and
+                              Huawei OBS.'
                             type: boolean
                           prefix:
                             default: ''
@@ -8650,8 +8688,12 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                                  for Amazon S3.
+                                description: 'URL of an S3-compatible service, such as https://s3.example:9000,
+                                  or of a private endpoint of Amazon S3.
+
+
+                                  Omit for the public endpoint of an AWS region, including those in China and in
+                                  the European Sovereign Cloud.'
                                 maxLength: 512
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
@@ -8663,8 +8705,12 @@ spec:
                                 pattern: ^[A-Za-z0-9:/_.-]+$
                                 type: string
                               pathStyle:
-                                description: Whether to put the bucket name in the request path, which all servers
-                                  support, instead of the host name.
+                                description: 'Whether to put the bucket name in the request path instead of the
+                                  host name.
+
+
+                                  Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS
+                                  and Huawei OBS.'
                                 type: boolean
                               prefix:
                                 description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a
@@ -9974,8 +10020,12 @@ spec:
                             - name
                             type: object
                           endpoint:
-                            description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                              for Amazon S3.
+                            description: 'URL of an S3-compatible service, such as https://s3.example:9000, or of
+                              a private endpoint of Amazon S3.
+
+
+                              Omit for the public endpoint of an AWS region, including those in China and in the
+                              European Sovereign Cloud.'
                             maxLength: 512
                             pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                             type: string
@@ -9988,8 +10038,12 @@ spec:
                             type: string
                           pathStyle:
                             default: true
-                            description: Whether to put the bucket name in the request path, which all servers support,
-                              instead of the host name.
+                            description: 'Whether to put the bucket name in the request path instead of the host
+                              name.
+
+
+                              Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and
+                              Huawei OBS.'
                             type: boolean
                           prefix:
                             default: ''
@@ -10532,8 +10586,12 @@ spec:
                                 - name
                                 type: object
                               endpoint:
-                                description: URL of an S3-compatible service, such as https://s3.example:9000. Omit
-                                  for Amazon S3.
+                                description: 'URL of an S3-compatible service, such as https://s3.example:9000,
+                                  or of a private endpoint of Amazon S3.
+
+
+                                  Omit for the public endpoint of an AWS region, including those in China and in
+                                  the European Sovereign Cloud.'
                                 maxLength: 512
                                 pattern: ^https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?(/[A-Za-z0-9._~-]+)*/?$
                                 type: string
@@ -10545,8 +10603,12 @@ spec:
                                 pattern: ^[A-Za-z0-9:/_.-]+$
                                 type: string
                               pathStyle:
-                                description: Whether to put the bucket name in the request path, which all servers
-                                  support, instead of the host name.
+                                description: 'Whether to put the bucket name in the request path instead of the
+                                  host name.
+
+
+                                  Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS
+                                  and Huawei OBS.'
                                 type: boolean
                               prefix:
                                 description: Prefix for object names, such as tenant-a/. No slash is added, so tenant-a

@@ -2,13 +2,23 @@
 
 import json
 import os
+import sys
 from pathlib import Path
 
-from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import local_store_settings, store_url
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.store_file import read_store
+
+#: These would send the agent's library to another server than the store file names.
+_ENDPOINT_VARIABLES = (
+    "AWS_ENDPOINT",
+    "AWS_ENDPOINT_URL",
+    "AWS_ENDPOINT_URL_S3",
+    "AZURE_ENDPOINT",
+    "AZURE_STORAGE_ENDPOINT",
+    "AZURE_STORAGE_USE_EMULATOR",
+)
 
 
 def local_environment(store_path: Path) -> tuple[dict[str, str], str]:
@@ -18,35 +28,21 @@ def local_environment(store_path: Path) -> tuple[dict[str, str], str]:
         store_path: A file with the value of spec.store, or a directory with the files of a store.
 
     Raises:
-        CommandError: The store is invalid, or no credentials were found.
+        CommandError: The store is invalid, or this computer cannot run the agent.
     """
+    if sys.platform == "win32":
+        raise CommandError("--local does not work on Windows. Install the plugin in WSL.")
     if store_path.is_dir():
         settings = {"kind": "volume", "folder": str(store_path.resolve())}
         return {**os.environ, STORE_VARIABLE: json.dumps(settings)}, f"{store_path}/"
     store = read_store(store_path)
     if store.volume:
         raise CommandError("--local cannot read a PVC. Copy its files to a directory, and pass that as --store.")
-    return {**os.environ, **_aws_credentials(store), STORE_VARIABLE: local_store_settings(store)}, store_url(store)
-
-
-def _aws_credentials(store: Store) -> dict[str, str]:
-    """Find the credentials as the AWS CLI does. The agent's library reads neither profiles nor SSO logins."""
-    if store.s3 is None:
-        return {}
-    from botocore.exceptions import BotoCoreError, ClientError
-    from botocore.session import Session
-
-    try:
-        found = Session().get_credentials()
-        credentials = found.get_frozen_credentials() if found else None
-    except (BotoCoreError, ClientError) as error:
-        raise CommandError(f"Cannot load the AWS credentials: {error}") from None
-    if credentials is None:
-        raise CommandError(
-            "No AWS credentials were found. Set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
-        )
-    return {
-        "AWS_ACCESS_KEY_ID": credentials.access_key,
-        "AWS_SECRET_ACCESS_KEY": credentials.secret_key,
-        "AWS_SESSION_TOKEN": credentials.token or "",
-    }
+    # On macOS, the agent's library asks the keychain and ignores SSL_CERT_FILE.
+    ca = os.environ.get("SSL_CERT_FILE", "")
+    if ca and not Path(ca).is_file():
+        raise CommandError(f"SSL_CERT_FILE names {ca}, which is not a file.")
+    environment = {name: value for name, value in os.environ.items() if name not in _ENDPOINT_VARIABLES}
+    if ca and store.gcs:  # The CA belongs to a proxy, which the login also passes.
+        environment.setdefault("REQUESTS_CA_BUNDLE", ca)
+    return environment | {STORE_VARIABLE: local_store_settings(store, ca=ca, is_local=True)}, store_url(store)

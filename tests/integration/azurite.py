@@ -20,15 +20,19 @@ ACCOUNT_KEY = base64.b64encode(b"nobody-guesses-this").decode()
 
 
 @contextmanager
-def run_azurite(folder: Path) -> Iterator[str]:
-    """Yield the Blob service URL of `ACCOUNT`, which has the empty container `CONTAINER`."""
+def run_azurite(folder: Path, *, is_public: bool = False) -> Iterator[str]:
+    """Yield the Blob service URL of `ACCOUNT`, which has the empty container `CONTAINER`.
+
+    Args:
+        is_public: Let anyone list and read the container, so that a front can check tokens in its place.
+    """
     (port,) = free_ports(1)
     flags = ["--blobHost=127.0.0.1", f"--blobPort={port}", "--inMemoryPersistence", "--disableTelemetry"]
     command = [*map(str, programs.azurite(Progress())), *flags]
     environment = {**os.environ, "AZURITE_ACCOUNTS": f"{ACCOUNT}:{ACCOUNT_KEY}"}
     with run_server(command, folder, lambda: _is_listening(port), environment):
         endpoint = f"http://127.0.0.1:{port}/{ACCOUNT}"
-        _create_container(endpoint)
+        _create_container(endpoint, is_public=is_public)
         yield endpoint
 
 
@@ -37,9 +41,10 @@ def _is_listening(port: int) -> bool:
         return connection.connect_ex(("127.0.0.1", port)) == 0
 
 
-def _create_container(endpoint: str) -> None:
+def _create_container(endpoint: str, *, is_public: bool) -> None:
     """Send the request by hand, because obstore cannot create containers. See Azure's "Authorize with Shared Key"."""
-    headers = {"x-ms-date": formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
+    headers = {"x-ms-blob-public-access": "container"} if is_public else {}
+    headers |= {"x-ms-date": formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
     empty_standard_headers = [""] * 11
     signed_lines = [
         "PUT",

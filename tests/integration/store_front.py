@@ -5,6 +5,7 @@ The front also works as an HTTP proxy for that store, whatever host name the cli
 
 import asyncio
 import ssl
+import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
@@ -52,9 +53,10 @@ class Front:
     requests: list[Request] = field(default_factory=list)
 
 
-def refusal(status: int, code: str, message: str) -> web.Response:
-    """Build an error in the format of S3, GCS and Azure."""
-    text = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>"
+def refusal(status: int, code: str, message: str, *, details: str = "") -> web.Response:
+    """Build an error in the format of S3, GCS and Azure. Only GCS has details."""
+    details = details and f"<Details>{details}</Details>"
+    text = f"<Error><Code>{code}</Code><Message>{message}</Message>{details}</Error>"
     return web.Response(status=status, text=text, content_type="application/xml")
 
 
@@ -131,3 +133,65 @@ def as_gcs(request: Request) -> None:
     request.headers.popall("Authorization", None)
     if request.headers.pop("x-goog-if-generation-match", None) == "0":
         request.headers["If-None-Match"] = "*"
+
+
+def throttle(seconds: float, applies: Callable[[Request], bool]) -> Rule:
+    """Throttle the matching requests as Amazon S3 does, for some time after the first one."""
+    times: list[float] = []
+
+    def rule(request: Request) -> web.Response | None:
+        if not applies(request):
+            return None
+        times.append(time.monotonic())
+        return refusal(503, "SlowDown", "Please reduce your request rate.") if times[-1] < times[0] + seconds else None
+
+    return rule
+
+
+def azure_batch_refusal(status: int, code: str, message: str) -> web.Response:
+    """Answer a batch of one deletion. Azure accepts the batch, and puts the message in the part's reason phrase."""
+    lines = (
+        *("--batchresponse_1", "Content-Type: application/http", "Content-ID: 0", ""),
+        *(f"HTTP/1.1 {status} {message}", f"x-ms-error-code: {code}", "Content-Type: application/xml", ""),
+        *(refusal(status, code, message).text or "", "--batchresponse_1--", ""),
+    )
+    headers = {"Content-Type": "multipart/mixed; boundary=batchresponse_1"}
+    return web.Response(status=202, headers=headers, body="\r\n".join(lines).encode())
+
+
+def immutable_azure() -> Rule:
+    """An Azure container with a time-based retention policy. A blob can be created, but not changed or deleted."""
+    blobs: set[str] = set()
+    error = (
+        409,
+        "BlobImmutableDueToPolicy",
+        "This operation is not permitted as the blob is immutable due to a policy.",
+    )
+
+    def rule(request: Request) -> web.Response | None:
+        if request.query.get("comp") == "batch":
+            return azure_batch_refusal(*error)
+        if request.method == "PUT" and request.path in blobs:
+            return refusal(*error)
+        if request.method == "PUT" and request.query.get("comp") != "block":
+            blobs.add(request.path)
+        return None
+
+    return rule
+
+
+def immutable_gcs() -> Rule:
+    """A GCS bucket with a retention policy. It refuses a multipart upload only when that is completed."""
+    objects: set[str] = set()
+
+    def rule(request: Request) -> web.Response | None:
+        changes_object = request.method in (("POST",) if "uploadId" in request.query else ("PUT", "DELETE"))
+        if changes_object and request.path in objects:
+            message = "Object overwrite or deletion is not allowed due to retention policy."
+            details = f"Object '{request.path[1:]}' is subject to bucket's retention policy or object retention."
+            return refusal(403, "RetentionPolicyNotMet", message, details=details)
+        if changes_object:
+            objects.add(request.path)
+        return None
+
+    return rule

@@ -92,9 +92,15 @@ class S3Store(ObjectStore):
     region: Annotated[str, Field(min_length=1, max_length=63, pattern="^[A-Za-z0-9-]+$")] = "us-east-1"
     """The bucket's region."""
     endpoint: _Endpoint | None = None
-    """URL of an S3-compatible service, such as https://s3.example:9000. Omit for Amazon S3."""
+    """URL of an S3-compatible service, such as https://s3.example:9000, or of a private endpoint of Amazon S3.
+
+    Omit for the public endpoint of an AWS region, including those in China and in the European Sovereign Cloud.
+    """
     path_style: bool = True
-    """Whether to put the bucket name in the request path, which all servers support, instead of the host name."""
+    """Whether to put the bucket name in the request path instead of the host name.
+
+    Set it to false for services that refuse this, such as Alibaba OSS, Tencent COS and Huawei OBS.
+    """
     credentials_ref: LocalObjectReference | None = None
     """Secret with the keys AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and, for temporary credentials, AWS_SESSION_TOKEN.
 

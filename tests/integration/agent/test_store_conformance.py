@@ -6,8 +6,9 @@ import json
 import os
 import random
 import subprocess
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -35,13 +36,26 @@ from etcd_operator.agent.store.settings import BucketSettings
 from etcd_operator.agent.store.versions import open_versions
 from etcd_operator.api.store import Store
 from etcd_operator.core.backup.store_access import store_access
-from etcd_operator.core.helper.protocol import STORE_VARIABLE
+from etcd_operator.core.helper.protocol import STORE_VARIABLE, data_name
+from etcd_operator.core.store.presence import fingerprint
 from etcd_operator.core.store.segments import segment_folder
 from etcd_operator.core.store.selection import Query
 from integration import azurite
 from integration.etcd_processes import free_ports
 from integration.seaweedfs import run_seaweedfs, s3_client
-from integration.store_front import Front, Request, as_gcs, refusal, run_front, run_tunnel_proxy
+from integration.store_front import (
+    Front,
+    Request,
+    Rule,
+    as_gcs,
+    azure_batch_refusal,
+    immutable_azure,
+    immutable_gcs,
+    refusal,
+    run_front,
+    run_tunnel_proxy,
+    throttle,
+)
 from support.certificates import ACCEPTED, CASES
 from support.docs import code_blocks
 from support.histories import History
@@ -53,6 +67,19 @@ pytestmark = pytest.mark.slow
 #: Opens the store with a value of `spec.store`, as a pod would.
 Connect = Callable[[Mapping[str, Any]], BackupStore]
 LARGE = 2 * UPLOAD_PART_BYTES + 1
+
+
+@dataclass(frozen=True)
+class Cloud:
+    """An empty GCS or Azure store, opened with the client of that cloud."""
+
+    kind: str
+    front: Front
+    store: BackupStore
+
+    def lock(self) -> Rule:
+        self.front.rules.append(immutable_gcs() if self.kind == "gcs" else immutable_azure())
+        return self.front.rules[-1]
 
 
 @pytest.fixture(scope="module")
@@ -251,6 +278,11 @@ def s3(front: Front, bucket: str, **fields: Any) -> dict[str, Any]:
     return {"s3": {"bucket": bucket, "endpoint": front.url, **fields}}
 
 
+def azure(front: Front, **fields: Any) -> dict[str, Any]:
+    endpoint = f"{front.url}/{azurite.ACCOUNT}"
+    return {"azure": {"account": azurite.ACCOUNT, "container": azurite.CONTAINER, "endpoint": endpoint, **fields}}
+
+
 @pytest.mark.parametrize(
     ("fields", "is_sent"), [({}, True), ({"checksum": "SHA256"}, True), ({"checksum": "None"}, False)]
 )
@@ -312,14 +344,7 @@ async def test_policy_that_requires_encryption_is_explained(connect: Connect, fr
 
 async def test_azure_blobs_get_the_access_tier(connect: Connect, azure_endpoint: str) -> None:
     async with run_front(azure_endpoint) as front:
-        endpoint = f"{front.url}/{azurite.ACCOUNT}"
-        azure = {
-            "account": azurite.ACCOUNT,
-            "container": azurite.CONTAINER,
-            "endpoint": endpoint,
-            "storageClass": "Cool",
-        }
-        await save_backup(connect({"azure": azure}), "cool")
+        await save_backup(connect(azure(front, storageClass="Cool")), "cool")
     assert [request.headers.get("x-ms-access-tier") for request in front.requests].count("Cool") == 2
 
 
@@ -396,10 +421,9 @@ async def test_legal_hold_on_the_data_also_keeps_the_manifest(connect: Connect, 
     [
         (403, "AccessDenied", "Access Denied because object protected by object lock."),
         (400, "InvalidRequest", "Object is WORM protected and cannot be overwritten"),
-        (409, "BlobImmutableDueToPolicy", "The blob is immutable."),
-        (403, "RetentionPolicyNotMet", "The object is subject to a retention policy."),
+        (403, "AccessDenied", "forbidden by object lock"),
     ],
-    ids=["amazon", "minio", "azure", "gcs"],
+    ids=["amazon", "minio", "ceph"],
 )
 async def test_lock_that_is_reported_only_by_the_deletion_is_recognized(
     connect: Connect, front: Front, seaweedfs: str, status: int, code: str, message: str
@@ -409,6 +433,80 @@ async def test_lock_that_is_reported_only_by_the_deletion_is_recognized(
     saved = await save_backup(store, "a")
     with pytest.raises(ObjectLockedError):
         await remove(store, "a", backup=saved["backup"])
+
+
+@pytest.fixture(params=["azure", "gcs"])
+async def cloud(
+    request: pytest.FixtureRequest, connect: Connect, seaweedfs: str, tmp_path: Path
+) -> AsyncIterator[Cloud]:
+    if request.param == "gcs":
+        ACCEPTED["ordinary CA"].write(tmp_path)
+        async with run_front(seaweedfs, as_gcs, certificate=tmp_path) as front:
+            write_gcs_credentials(tmp_path, front.url)
+            gcs = {"bucket": new_bucket(seaweedfs), "credentialsRef": {"name": "key"}, "caRef": {"name": "ca"}}
+            yield Cloud("gcs", front, connect({"gcs": gcs}))
+    else:
+        async with run_front(request.getfixturevalue("azure_endpoint")) as front:
+            yield Cloud("azure", front, connect(azure(front, prefix=f"{uuid4().hex[:8]}/")))
+
+
+async def test_immutable_store_passes_the_check_and_reports_locks(cloud: Cloud) -> None:
+    cloud.lock()
+    for _ in range(2):
+        await check(cloud.store, "store-check", needs_deletion=True)
+    saved = await save_backup(cloud.store, "a")
+    with pytest.raises(ObjectLockedError, match=r"immutable due to a policy|retention policy"):
+        await remove(cloud.store, "a", backup=saved["backup"])
+    assert await pack_and_delete(cloud.store) == (2, 1)
+
+
+@pytest.mark.parametrize("failures", [1, 2])
+async def test_backup_is_retried_after_its_data_was_locked(cloud: Cloud, failures: int) -> None:
+    def denies_manifest(request: Request) -> web.Response | None:
+        is_manifest = request.method == "PUT" and request.path.endswith(".json")
+        return refusal(403, "AccessDenied", "Access denied.") if is_manifest else None
+
+    store, uid = cloud.store, uuid4().hex
+    cloud.front.rules.insert(0, denies_manifest)
+    lock = cloud.lock()
+    for _ in range(failures):
+        with pytest.raises(StoreError, match=r"a\.json: Access denied"):
+            await save_backup(store, "a", backup_uid=uid)
+    cloud.front.rules.remove(denies_manifest)
+
+    expected = [fingerprint(data_name("a", uid, encrypted=False))]
+    saved = await save_backup(store, "a", backup_uid=uid, expected=expected)
+    assert saved["missing"] == "0"
+    (listed,) = (await read_catalog(store)).backups
+    assert (await verify_backup(store, listed)).problem == ""
+    assert (await select_point(Query(), store))["snapshot_sha256"] == saved["snapshot_sha256"]
+    assert len(await store.list()) == failures + 2
+
+    cloud.front.rules.remove(lock)
+    await remove(store, "a", backup=uid)
+    assert await store.list() == {}
+
+
+async def test_locked_manifest_of_a_pod_that_was_presumed_dead_completes_the_backup(
+    cloud: Cloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cloud.lock()
+    first = await save_backup(cloud.store, "a")
+    create, get = cloud.store.create, cloud.store.get
+
+    async def find_nothing(name: str) -> None:
+        return None
+
+    async def create_too_late(name: str, content: bytes) -> bool:
+        monkeypatch.setattr(cloud.store, "get", get)
+        return await create(name, content)
+
+    monkeypatch.setattr(cloud.store, "get", find_nothing)
+    monkeypatch.setattr(cloud.store, "create", create_too_late)
+    second = await save_backup(cloud.store, "a", backup_uid=first["backup"])
+    assert second["snapshot_sha256"] == first["snapshot_sha256"]
+    (listed,) = (await read_catalog(cloud.store)).backups
+    assert (await verify_backup(cloud.store, listed)).problem == ""
 
 
 async def pack_and_delete(store: BackupStore) -> tuple[int, int]:
@@ -460,6 +558,161 @@ async def test_archived_backup_does_not_hide_later_ones(connect: Connect, front:
     old, new = (await read_catalog(store)).backups
     assert ("InvalidObjectState" in old.problem, new.problem) == (True, "")
     assert (await select_point(Query(), store))["name"] == "new"
+
+
+# --- Retries
+
+
+async def test_throttling_for_15_seconds_fails_nothing(connect: Connect, seaweedfs: str) -> None:
+    async def run(applies: Callable[[Request], bool]) -> None:
+        async with run_front(seaweedfs, throttle(15, applies)) as front:
+            store = connect(s3(front, versioned_bucket(seaweedfs)))
+            saved = await save_backup(store, "a")
+            assert len((await read_catalog(store)).backups) == 1
+            assert [page async for page in store.scan("folder")] == []
+            assert await remove(store, "a", backup=saved["backup"]) == {"deleted": True, "freed": True}
+        assert any(map(applies, front.requests))
+
+    kinds: dict[str, Callable[[Request], bool]] = {
+        "all": lambda _: True,
+        "part": lambda request: "partNumber" in request.query,
+        "completion": lambda request: request.method == "POST" and "uploadId" in request.query,
+        "head": lambda request: request.method == "HEAD",
+        "range": lambda request: "Range" in request.headers,
+        "manifest": lambda request: "If-None-Match" in request.headers,
+        "list": lambda request: "delimiter" in request.query,
+        "scan": lambda request: request.query.get("prefix") == "folder/",
+        "version": lambda request: "versionId" in request.query,
+    }
+    errors = await asyncio.gather(*map(run, kinds.values()), return_exceptions=True)
+    assert {kind: error for kind, error in zip(kinds, errors, strict=True) if error} == {}
+
+
+async def test_store_that_restarts_for_15_seconds_fails_nothing(connect: Connect, versitygw: S3Server) -> None:
+    versitygw.bucket("etcd")
+    store = connect({"s3": {"bucket": "etcd", "endpoint": versitygw.url, "caRef": {"name": "ca"}}})
+    await store.put("restart", b"content")
+    versitygw.stop()
+    reading = asyncio.ensure_future(store.read_range("restart", 0, 7))
+    await asyncio.sleep(15)
+    versitygw.start()
+    assert await reading == b"content"
+
+
+@pytest.mark.parametrize(
+    "is_unsupported",
+    [
+        pytest.param(lambda request: request.has_checksum, id="checksum"),
+        pytest.param(lambda request: request.has_checksum and request.method == "PUT", id="checksum of a part"),
+        pytest.param(lambda request: "If-None-Match" in request.headers, id="condition"),
+    ],
+)
+async def test_unimplemented_header_is_not_retried_for_a_minute(
+    connect: Connect, front: Front, seaweedfs: str, is_unsupported: Callable[[Request], bool]
+) -> None:
+    message = "A header you provided implies functionality that is not implemented."
+    front.rules.append(lambda request: refusal(501, "NotImplemented", message) if is_unsupported(request) else None)
+    bucket, started = new_bucket(seaweedfs), time.monotonic()
+    await save_backup(connect(s3(front, bucket)), "a")
+    assert time.monotonic() - started < 30
+    assert "Uploads" not in s3_client(seaweedfs).list_multipart_uploads(Bucket=bucket)
+
+
+# --- The errors of each provider
+
+
+async def test_denied_request_names_the_cause_and_the_role(cloud: Cloud) -> None:
+    def deny(request: Request) -> web.Response:
+        if cloud.kind == "gcs":
+            details = "a@b.iam.gserviceaccount.com does not have storage.objects.create access to the object."
+            return refusal(403, "AccessDenied", "Access denied.", details=details)
+        build = azure_batch_refusal if request.query.get("comp") == "batch" else refusal
+        message = "This request is not authorized to perform this operation using this permission."
+        return build(403, "AuthorizationPermissionMismatch", message)
+
+    expected = {
+        "gcs": r": Access denied\. a@b\S+ does not have storage.objects.create .* roles/storage.objectUser[^.]*\.$",
+        "azure": r": This request is not authorized .* Storage Blob Data Contributor[^.]*\.$",
+    }
+    await cloud.store.put("a", b"")
+    cloud.front.rules.append(lambda request: None if request.method == "HEAD" else deny(request))
+    for request in (cloud.store.put("a", b""), save_backup(cloud.store, "a"), cloud.store.delete("a")):
+        with pytest.raises(StoreError, match=expected[cloud.kind]):
+            await request
+
+
+async def test_refused_login_names_the_cause(connect: Connect, front: Front, monkeypatch: pytest.MonkeyPatch) -> None:
+    description = "AADSTS7000222: The provided client secret keys for app 'a' are expired.\r\nTrace ID: 1"
+    body = {"error": "invalid_client", "error_description": description, "error_codes": [7000222]}
+    front.rules.append(lambda _: web.json_response(body, status=401))
+    monkeypatch.delenv("AZURE_STORAGE_ACCOUNT_KEY")
+    monkeypatch.setenv("AZURE_AUTHORITY_HOST", front.url)
+    for name in ("AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID"):
+        monkeypatch.setenv(name, "dummy")
+    with pytest.raises(StoreError, match=r": AADSTS7000222: The provided .* are expired \(invalid_client\)\.$"):
+        await connect(azure(front)).get("a.json")
+
+
+@pytest.mark.parametrize(
+    ("code", "message"),
+    [
+        ("SecondLevelDomainForbidden", "Please use virtual hosted style to access."),
+        ("PathStyleDomainForbidden", "The bucket must be addressed using COS virtual-styled domain."),
+        ("VirtualHostDomainRequired", "Virtual host domain is required while accessing a specific bucket."),
+        ("InvalidPathAccess", "Forbidden path to access server."),
+    ],
+    ids=["alibaba", "tencent", "huawei", "volcengine"],
+)
+async def test_refused_path_style_is_explained(connect: Connect, front: Front, code: str, message: str) -> None:
+    front.rules.append(lambda _: refusal(403, code, message))
+    with pytest.raises(StoreError, match="Set pathStyle to false"):
+        await connect(s3(front, "etcd")).get("a.json")
+
+
+@pytest.mark.parametrize(
+    ("region", "path_style", "host"),
+    [
+        ("eu-central-1", True, "s3.eu-central-1.amazonaws.com"),
+        ("cn-north-1", True, "s3.cn-north-1.amazonaws.com.cn"),
+        ("cn-northwest-1", False, "etcd.s3.cn-northwest-1.amazonaws.com.cn"),
+        ("eusc-de-east-1", True, "s3.eusc-de-east-1.amazonaws.eu"),
+    ],
+)
+async def test_default_endpoint_is_in_the_partition_of_the_region(
+    connect: Connect, front: Front, region: str, path_style: bool, host: str
+) -> None:
+    """The proxy refuses every request, so none leaves this computer."""
+    front.rules.append(lambda _: web.Response(status=403))
+    with pytest.raises(StoreError):
+        await connect(
+            {"s3": {"bucket": "etcd", "region": region, "pathStyle": path_style, "proxyURL": front.url}}
+        ).list()
+    assert {request.headers["Host"] for request in front.requests} == {f"{host}:443"}
+
+
+async def test_role_is_assumed_in_the_partition_of_the_region(
+    connect: Connect, front: Front, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    front.rules.append(lambda _: web.Response(status=403))
+    (tmp_path / "token").write_text("dummy")
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "token"))
+    monkeypatch.setenv("AWS_ROLE_ARN", "arn:aws-cn:iam::1:role/dummy")
+    monkeypatch.setenv("AWS_METADATA_ENDPOINT", front.url)
+    with pytest.raises(StoreError):
+        await connect({"s3": {"bucket": "etcd", "region": "cn-north-1", "proxyURL": front.url}}).list()
+    assert {request.headers["Host"] for request in front.requests} == {"sts.cn-north-1.amazonaws.com.cn:443"}
+
+
+@pytest.mark.parametrize("variable", ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
+async def test_variable_does_not_override_the_endpoint(
+    connect: Connect, front: Front, seaweedfs: str, monkeypatch: pytest.MonkeyPatch, variable: str
+) -> None:
+    async with run_front(seaweedfs) as other:
+        monkeypatch.setenv(variable, other.url)
+        await check(connect(s3(front, versioned_bucket(seaweedfs))), "store-check", needs_deletion=True)
+    assert other.requests == []
 
 
 # --- Proxies and credentials
@@ -577,7 +830,7 @@ async def test_rejected_certificate_is_explained(
 async def test_certificate_is_verified_for_versions(
     seaweedfs: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, expected: str
 ) -> None:
-    monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
+    monkeypatch.setattr("etcd_operator.agent.store.versions._MAX_ATTEMPTS", 1)
     CASES[name].write(tmp_path)
     config = {"region": "us-east-1", "virtual_hosted_style_request": False}
     async with run_front(seaweedfs, certificate=tmp_path) as front:

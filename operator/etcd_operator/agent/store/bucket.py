@@ -5,13 +5,14 @@ flight at a time.
 """
 
 import asyncio
+import os
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from contextlib import AbstractContextManager, aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, aclosing, contextmanager, suppress
 from datetime import datetime, timedelta
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError
@@ -19,41 +20,57 @@ from obstore.store import AzureStore, GCSStore, S3Store
 
 from etcd_operator.agent.store.errors import (
     ChecksumRejectedError,
+    ObjectLockedError,
     ObjectNotFoundError,
     StoreError,
     has_response,
     is_beyond_end,
+    is_transient,
+    is_unimplemented,
     may_reject_checksum,
     translate_store_errors,
 )
 from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES, SCAN_PAGE_NAMES, Skip
+from etcd_operator.agent.store.logins import find_login
 from etcd_operator.agent.store.prefetch import Download, prefetch
 from etcd_operator.agent.store.settings import BucketSettings
 
 if TYPE_CHECKING:
     from etcd_operator.agent.store.versions import Versions
 
+_T = TypeVar("_T")
+
 #: S3 allows 10,000 parts of at least 5 MiB. That gives about 60 GiB, far more than an etcd database.
 UPLOAD_PART_BYTES = 6 * 1024 * 1024
 #: Memory holds one part for each request, plus the part that is being produced or consumed.
 MAX_CONCURRENT_REQUESTS = 2
 
-#: The timeout allows for one part on a slow link. An unavailable store is retried for up to a minute.
+#: The timeout allows for one part on a slow link.
 _CLIENT_OPTIONS: dict[str, Any] = {"connect_timeout": "10s", "timeout": "180s"}
+#: obstore also retries errors that will not pass, such as the status 501 or a rejected certificate. A request
+#: therefore starts with these retries, which take about two seconds.
 _RETRY_CONFIG: dict[str, Any] = {
     "max_retries": 6,
     "retry_timeout": timedelta(seconds=60),
-    "backoff": {"init_backoff": timedelta(milliseconds=200), "max_backoff": timedelta(seconds=15), "base": 2},
+    "backoff": {"init_backoff": timedelta(milliseconds=200), "max_backoff": timedelta(seconds=4), "base": 2},
+}
+#: Retries for a minute. Only the timeout ends them.
+_PATIENT_RETRY_CONFIG: dict[str, Any] = _RETRY_CONFIG | {
+    "max_retries": 1000,
+    "backoff": _RETRY_CONFIG["backoff"] | {"init_backoff": timedelta(seconds=1)},
 }
 #: The addresses from which a pod gets its cloud identity. A proxy cannot reach them.
 _METADATA_SERVERS = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal"
+#: obstore assumes amazonaws.com. These are the other public partitions of AWS, by the first word of their regions.
+_AWS_DOMAINS = {"cn": "amazonaws.com.cn", "eusc": "amazonaws.eu"}
 #: How Amazon S3 and MinIO say that Object Lock requires a checksum.
 _CHECKSUM_REQUIRED = re.compile(r"Content-?MD5", re.IGNORECASE)
 
 
-def _create_obstore(settings: BucketSettings, *, has_checksum: bool) -> Any:
+def _create_obstore(settings: BucketSettings, *, has_checksum: bool, is_patient: bool = False) -> Any:
     config, client = dict(settings.config), dict(_CLIENT_OPTIONS)
     if settings.kind == "s3":
+        config |= _s3_endpoints(settings)
         config["disable_bulk_delete"] = True  # Some services, such as Alibaba OSS and GCS, lack that request.
     if has_checksum:
         config["checksum_algorithm"] = "SHA256"
@@ -64,7 +81,28 @@ def _create_obstore(settings: BucketSettings, *, has_checksum: bool) -> Any:
     if settings.proxy:
         client |= {"proxy_url": settings.proxy_with_login(), "proxy_excludes": _METADATA_SERVERS}
     kinds: dict[str, Any] = {"s3": S3Store, "gcs": GCSStore, "azure": AzureStore}
-    return kinds[settings.kind](settings.bucket, config=config, client_options=client, retry_config=_RETRY_CONFIG)
+    return kinds[settings.kind](
+        settings.bucket,
+        config=config,
+        client_options=client,
+        retry_config=_PATIENT_RETRY_CONFIG if is_patient else _RETRY_CONFIG,
+        credential_provider=find_login(settings.kind) if settings.is_local else None,
+    )
+
+
+def _s3_endpoints(settings: BucketSettings) -> dict[str, str]:
+    if settings.endpoint:
+        return {"aws_endpoint_url_s3": settings.config["endpoint"]}  # Otherwise, the variable of that name wins.
+    region = settings.config.get("region", "")
+    domain = _AWS_DOMAINS.get(region.partition("-")[0])
+    if domain is None:
+        return {}
+    bucket = f"{settings.bucket}." if settings.config["virtual_hosted_style_request"] else ""
+    defaults = {
+        "aws_endpoint_url": f"https://{bucket}s3.{region}.{domain}",
+        "aws_endpoint_url_sts": f"https://sts.{region}.{domain}",
+    }
+    return {name: os.environ.get(name.upper(), url) for name, url in defaults.items()}
 
 
 def _open_versions(settings: BucketSettings) -> AbstractContextManager["Versions"]:
@@ -80,40 +118,93 @@ class Bucket:
     def __init__(self, settings: BucketSettings) -> None:
         self._settings = settings
         self._prefix = settings.prefix
-        self._store = _create_obstore(settings, has_checksum=settings.kind == "s3" and settings.checksum != "None")
+        self._has_checksum = settings.kind == "s3" and settings.checksum != "None"
         #: The failure after which uploads stopped sending a checksum.
         self._checksum_error: StoreError | None = None
+        self._was_reachable = False
+        self._create_client = cache(partial(_create_obstore, settings))
+        self._client(is_patient=False)  # This checks the settings.
+
+    def _client(self, *, is_patient: bool) -> Any:
+        return self._create_client(has_checksum=self._has_checksum and not self._checksum_error, is_patient=is_patient)
 
     def _errors(self, operation: str, name: str) -> AbstractContextManager[None]:
-        return translate_store_errors(operation, self._settings.url + name, proxy=self._settings.proxy)
+        settings = self._settings
+        return translate_store_errors(operation, settings.url + name, kind=settings.kind, proxy=settings.proxy)
+
+    async def _send(self, request: Callable[..., Awaitable[_T]], *arguments: Any, **options: Any) -> _T:
+        """Call a function of obstore. If the store is throttling or briefly unavailable, retry for a minute."""
+        try:
+            result = await request(self._client(is_patient=False), *arguments, **options)
+        except (BaseError, OSError) as error:
+            self._was_reachable |= has_response(error)
+            if not is_transient(error, was_reachable=self._was_reachable):
+                raise
+            result = await request(self._client(is_patient=True), *arguments, **options)
+        self._was_reachable = True
+        return result
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
         """Use a multipart upload, which stays invisible if it is interrupted."""
-        await self._upload(
-            name, content, use_multipart=True, chunk_size=UPLOAD_PART_BYTES, max_concurrency=MAX_CONCURRENT_REQUESTS
-        )
+        with self._upload_errors(name):
+            if self._settings.endpoint and self._can_drop_checksum:
+                await self._probe_checksum(name)
+            # The content can be read only once, so each part needs the long retries from the start.
+            await obstore.put_async(
+                self._client(is_patient=True),
+                self._prefix + name,
+                content,
+                attributes=self._attributes,
+                use_multipart=True,
+                chunk_size=UPLOAD_PART_BYTES,
+                max_concurrency=MAX_CONCURRENT_REQUESTS,
+            )
 
-    async def _upload(self, name: str, content: bytes | AsyncIterator[bytes], **options: Any) -> None:
-        if self._settings.storage_class:
-            options["attributes"] = {"Storage-Class": self._settings.storage_class}
+    async def _probe_checksum(self, name: str) -> None:
+        """Upload one byte and abort. This raises the status 501, which a real upload would retry for a minute."""
+
+        async def aborted_content() -> AsyncIterator[bytes]:
+            yield b"\0"
+            yield b""  # obstore now waits for the first part.
+            raise EOFError
+
+        client, path = self._client(is_patient=False), self._prefix + name
+        try:
+            await obstore.put_async(client, path, aborted_content(), chunk_size=1, max_concurrency=1)
+        except (BaseError, OSError, EOFError) as error:
+            if is_unimplemented(error):
+                raise
+
+    @property
+    def _attributes(self) -> dict[str, str]:
+        return {"Storage-Class": self._settings.storage_class} if self._settings.storage_class else {}
+
+    @property
+    def _can_drop_checksum(self) -> bool:
+        return self._has_checksum and not self._settings.checksum and not self._checksum_error
+
+    @contextmanager
+    def _upload_errors(self, name: str) -> Iterator[None]:
         try:
             with self._errors("write", name):
-                await obstore.put_async(self._store, self._prefix + name, content, **options)
+                yield
         except StoreError as error:
             if self._checksum_error and _CHECKSUM_REQUIRED.search(str(error)):
                 raise self._checksum_error from error  # The checksum was not what the store had rejected.
-            is_optional = self._settings.kind == "s3" and not self._settings.checksum and not self._checksum_error
-            if is_optional and error.retryable and may_reject_checksum(error.__cause__ or error):
+            if self._can_drop_checksum and error.retryable and may_reject_checksum(error.__cause__ or error):
                 self._checksum_error = error
-                self._store = _create_obstore(self._settings, has_checksum=False)
                 raise ChecksumRejectedError(str(error)) from error
             raise
 
     async def _upload_small(self, name: str, content: bytes, **options: Any) -> None:
+        options |= {"attributes": self._attributes, "use_multipart": False}
+        upload = partial(self._send, obstore.put_async, self._prefix + name, content, **options)
         try:
-            await self._upload(name, content, use_multipart=False, **options)
+            with self._upload_errors(name):
+                await upload()
         except ChecksumRejectedError:
-            await self._upload(name, content, use_multipart=False, **options)
+            with self._upload_errors(name):
+                await upload()
 
     async def read(self, name: str) -> AsyncGenerator[bytes, None]:
         """Read ahead with range requests, each of which is retried separately."""
@@ -133,7 +224,7 @@ class Bucket:
             return b""
         with self._errors("read", name):
             try:
-                return bytes(await obstore.get_range_async(self._store, self._prefix + name, start=start, end=end))
+                return bytes(await self._send(obstore.get_range_async, self._prefix + name, start=start, end=end))
             except BaseError as error:
                 if not is_beyond_end(error):
                     raise
@@ -145,6 +236,8 @@ class Bucket:
     async def create(self, name: str, content: bytes) -> bool:
         try:
             await self._upload_small(name, content, mode="create")
+        except ObjectLockedError:
+            return False
         except StoreError as error:
             if isinstance(error.__cause__, AlreadyExistsError):
                 # obstore reports each response with the status 409 like this, whatever its cause.
@@ -157,19 +250,13 @@ class Bucket:
             # Some servers do not support If-None-Match. Fall back to a non-atomic check.
             if await self.get(name) is not None:
                 return False
-            self._restore_checksum()
+            self._checksum_error = None  # The checksum was not the cause.
             await self.put(name, content)
         return True
 
-    def _restore_checksum(self) -> None:
-        """Send checksums again, because a rejection turned out to have another cause."""
-        if self._checksum_error:
-            self._checksum_error = None
-            self._store = _create_obstore(self._settings, has_checksum=True)
-
     async def get(self, name: str) -> bytes | None:
         with suppress(ObjectNotFoundError), self._errors("read", name):
-            response = await obstore.get_async(self._store, self._prefix + name)
+            response = await self._send(obstore.get_async, self._prefix + name)
             if response.meta["size"] > MAX_SMALL_OBJECT_BYTES:
                 message = f"The file {self._settings.url}{name} is too large to be a backup manifest."
                 raise StoreError(message, retryable=False)
@@ -186,7 +273,7 @@ class Bucket:
         for name in versions:
             if name in kept or name not in versioned:
                 with suppress(ObjectNotFoundError), self._errors("delete", name):
-                    await obstore.delete_async(self._store, self._prefix + name)
+                    await self._send(obstore.delete_async, self._prefix + name)
         return not kept
 
     async def locked_until(self, name: str) -> datetime | None:
@@ -198,12 +285,12 @@ class Bucket:
         """Return an object's size and version."""
         with self._errors("read", name):
             try:
-                return await obstore.head_async(self._store, self._prefix + name)
+                return await self._send(obstore.head_async, self._prefix + name)
             except (BaseError, OSError) as error:
                 if not has_response(error):
                     raise
                 # A response to HEAD has no body, so it does not say whether the object or the bucket is missing.
-                return (await obstore.get_async(self._store, self._prefix + name)).meta
+                return (await self._send(obstore.get_async, self._prefix + name)).meta
 
     def _is_s3_version(self, version: str | None) -> bool:
         return self._settings.kind == "s3" and version is not None
@@ -228,7 +315,8 @@ class Bucket:
         if self._settings.kind == "azure":
             skip = None  # With an offset, some endpoints list nothing (apache/arrow-rs-object-store#695).
         with self._errors("list", f"{folder}/"):
-            pages = obstore.list(self._store, directory, chunk_size=SCAN_PAGE_NAMES)
+            client = self._client(is_patient=self._was_reachable)  # A listing cannot be sent again halfway.
+            pages = obstore.list(client, directory, chunk_size=SCAN_PAGE_NAMES)
             while page := await anext(pages, None):
                 # The library strips the slash from the empty object with which some tools mark a directory.
                 entries = (entry for entry in page if entry["path"] != directory)
@@ -239,18 +327,18 @@ class Bucket:
                 if skip and can_skip and (name := skip(max(sizes))) and name > max(after, *sizes):
                     after = name
                     offset = f"{directory}/{after}"
-                    pages = obstore.list(self._store, directory, offset=offset, chunk_size=SCAN_PAGE_NAMES)
+                    pages = obstore.list(client, directory, offset=offset, chunk_size=SCAN_PAGE_NAMES)
 
     async def folders(self) -> Sequence[str]:
         directory = self._prefix.rpartition("/")[0]
         with self._errors("list", ""):
-            paths = (await obstore.list_with_delimiter_async(self._store, directory or None))["common_prefixes"]
+            paths = (await self._send(obstore.list_with_delimiter_async, directory or None))["common_prefixes"]
         return [path.removeprefix(self._prefix) for path in paths if path.startswith(self._prefix)]
 
     async def list(self) -> dict[str, datetime]:
         directory = self._prefix.rpartition("/")[0]
         with self._errors("list", ""):
-            objects = (await obstore.list_with_delimiter_async(self._store, directory or None))["objects"]
+            objects = (await self._send(obstore.list_with_delimiter_async, directory or None))["objects"]
         return {
             entry["path"].removeprefix(self._prefix): entry["last_modified"]
             for entry in objects

@@ -19,6 +19,7 @@ from etcd_operator.core.problem import sentences
 _NO_CREDENTIALS = "No credentials are set for the store, and the pod has no cloud identity. Configure one of them."
 _CHECK_ROUTE = "Check the endpoint, and proxyURL if the store needs a proxy."
 _UNKNOWN_CA = "The certificate is signed by an unknown CA. Name that CA in caRef, or with --local in SSL_CERT_FILE."
+_NO_PATH_STYLE = "Set pathStyle to false."
 #: Advice by substring of the error. The first match wins.
 _ADVICE = {
     "<Code>NoSuchBucket<": "Create the bucket, or correct its name.",
@@ -29,9 +30,14 @@ _ADVICE = {
     "<Code>ExpiredToken<": "Renew AWS_SESSION_TOKEN and its keys.",
     "<Code>AuthorizationHeaderMalformed<": "Check the region.",
     "Received redirect without LOCATION": "Check the region.",
+    "<Code>SecondLevelDomainForbidden<": _NO_PATH_STYLE,  # Alibaba OSS
+    "<Code>PathStyleDomainForbidden<": _NO_PATH_STYLE,  # Tencent COS
+    "<Code>VirtualHostDomainRequired<": _NO_PATH_STYLE,  # Huawei OBS
+    "<Code>InvalidPathAccess<": _NO_PATH_STYLE,  # Volcengine TOS
     "<Code>RequestTimeTooSkewed<": "Correct the clock of the pod's node.",
     "<Code>InvalidObjectState<": "Retrieve the object from its archive class first.",
     "<Code>AccessDenied<": "Check the permissions of the credentials, and the bucket policy.",
+    "using this permission": "Grant the role Storage Blob Data Contributor on the container.",
     "Server failed to authenticate": "Check the Azure credentials and the storage account name.",
     "169.254.169.254": _NO_CREDENTIALS,
     "metadata.google.internal": _NO_CREDENTIALS,
@@ -56,15 +62,23 @@ _ADVICE = {
     "Connect": _CHECK_ROUTE,
     "TimedOut": _CHECK_ROUTE,
 }
+#: GCS has the codes of S3, but none of its settings.
+_GCS_ADVICE = {"<Code>AccessDenied<": "Grant the role roles/storage.objectUser on the bucket."}
 #: Amazon S3 gives no reason if a bucket policy denies an upload because of its headers.
 _DENIED_WRITE_ADVICE = "If the policy requires server-side encryption, set serverSideEncryption and kmsKeyID."
-#: How Amazon S3, MinIO, Azure and GCS refuse to change an object that a retention period or a hold protects.
+#: How Amazon S3, Ceph, MinIO, Azure and GCS refuse to change an object that a retention period or a hold protects.
+#: obstore deletes from Azure with a batch request, and keeps only the status and the message of the deletion.
 _LOCKED = re.compile(
-    r"protected by object lock|WORM protected|ObjectLocked|BlobImmutableDueTo|RetentionPolicyNotMet"
-    r"|ObjectUnderActiveHold",
+    r"(protected|forbidden) by object lock|WORM protected|ObjectLocked|BlobImmutableDueTo|blob is immutable"
+    r"|RetentionPolicyNotMet|ObjectUnderActiveHold",
 )
 #: Only the first line of a message is used, because Azure appends the request ID and time.
 _CODE, _MESSAGE = re.compile(r"<Code>([\w.]+)</Code>"), re.compile(r"<Message>([^<\n]*)")
+#: The message of GCS is generic, and this element has the cause.
+_DETAILS = re.compile(r"<Details>([^<]+)")
+#: A refused login at Microsoft Entra or Google (RFC 6749, section 5.2). Entra appends a trace ID.
+_LOGIN_ERROR = re.compile(r'"error":\s*"(\w+)",\s*"error_description":\s*"(.+?)(?:\\r| Trace ID|(?<!\\)")')
+_BATCH_ERROR = re.compile(r"Bulk delete request failed for key \S+ (.+?)\.? \(code: (\d{3})\)")
 _STATUS = re.compile(r"status code: (\d{3})([A-Za-z ]*)")
 #: obstore describes a network error only as "error sending request". Its debug dump has the innermost cause.
 _NETWORK_CAUSE = re.compile(
@@ -102,12 +116,13 @@ class ChecksumRejectedError(StoreError):
 
 
 @contextmanager
-def translate_store_errors(operation: str, location: str, *, proxy: str = "") -> Iterator[None]:
+def translate_store_errors(operation: str, location: str, *, kind: str = "", proxy: str = "") -> Iterator[None]:
     """Convert obstore and file system errors into a `StoreError`.
 
     Args:
         operation: A verb that can follow "Cannot", such as "write".
         location: The URL or path of the object.
+        kind: "s3", "gcs" or "azure", or "" for a volume.
         proxy: The URL of the proxy that the request uses, or "".
     """
     try:
@@ -119,7 +134,7 @@ def translate_store_errors(operation: str, location: str, *, proxy: str = "") ->
         message = sentences(f"Cannot {operation} {location}{route}: {_describe_cause(error)}")
         if is_lock_error(str(error)):
             raise ObjectLockedError(message) from error
-        raise StoreError(sentences(message, *_advise(error, operation))) from error
+        raise StoreError(sentences(message, *_advise(error, operation, kind))) from error
 
 
 def is_lock_error(response: str) -> bool:
@@ -132,6 +147,26 @@ def may_reject_checksum(error: BaseException) -> bool:
     status = _STATUS.search(str(error))
     is_unsupported = status is not None and int(status[1]) in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_IMPLEMENTED)
     return is_unsupported or error_code(error) == "SignatureDoesNotMatch"
+
+
+def is_transient(error: BaseException, *, was_reachable: bool) -> bool:
+    """Return whether the store is throttling or briefly unavailable.
+
+    Args:
+        was_reachable: The store has answered before. Otherwise, a network error more likely means a wrong setting.
+    """
+    text = str(error)
+    if status := _STATUS.search(text):
+        is_failing = int(status[1]) >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_unimplemented(error)
+        return is_failing or int(status[1]) in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
+    # A request that has timed out has already waited long enough.
+    return was_reachable and "error sending request" in text and "TimedOut" not in text
+
+
+def is_unimplemented(error: BaseException) -> bool:
+    """Return whether the server does not support the request or one of its headers."""
+    status = _STATUS.search(str(error))
+    return status is not None and int(status[1]) == HTTPStatus.NOT_IMPLEMENTED
 
 
 def has_response(error: BaseException) -> bool:
@@ -164,7 +199,12 @@ def _describe_cause(error: Exception) -> str:
         return "The volume is full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else str(error.strerror or error)
     text = str(error)
     if (code := error_code(error)) and (message := _MESSAGE.search(text)):
-        return f"{html.unescape(message[1]).rstrip('.')[:_MAX_CAUSE_CHARS]} ({code})"
+        cause = html.unescape(" ".join([message[1], *_DETAILS.findall(text)]))
+        return f"{' '.join(cause.split()).rstrip('.')[:_MAX_CAUSE_CHARS]} ({code})"
+    if login := _LOGIN_ERROR.search(text):
+        return f"{login[2].rstrip('.')[:_MAX_CAUSE_CHARS]} ({login[1]})"
+    if deletion := _BATCH_ERROR.search(text):
+        return f"{deletion[1][:_MAX_CAUSE_CHARS]} ({deletion[2]})"
     host = _HOST.search(text)
     if host and (status := _STATUS.search(text)):
         return f"{host[1]} answered {status[1]} {code or status[2].strip()}"
@@ -173,11 +213,12 @@ def _describe_cause(error: Exception) -> str:
     return summarize_error(error)[:_MAX_CAUSE_CHARS]
 
 
-def _advise(error: Exception, operation: str) -> list[str]:
+def _advise(error: Exception, operation: str, kind: str) -> list[str]:
     if isinstance(error, OSError) and error.errno is not None:
         return []
-    advice = [text for part, text in _ADVICE.items() if part in str(error)][:1]
-    if operation == "write" and error_code(error) == "AccessDenied":
+    table = _ADVICE | _GCS_ADVICE if kind == "gcs" else _ADVICE
+    advice = [text for part, text in table.items() if part in str(error)][:1]
+    if kind == "s3" and operation == "write" and error_code(error) == "AccessDenied":
         advice.append(_DENIED_WRITE_ADVICE)
     return advice
 

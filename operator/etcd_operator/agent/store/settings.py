@@ -35,6 +35,7 @@ class BucketSettings:
         ca: Path of a file with CA certificates to trust in addition to the public ones.
         proxy: URL of an HTTP proxy, without its login.
         checksum: "SHA256" or "None".
+        is_local: The agent runs on the user's computer, and uses their login to the cloud.
     """
 
     kind: str
@@ -47,6 +48,7 @@ class BucketSettings:
     proxy: str = ""
     storage_class: str = ""
     checksum: str = ""
+    is_local: bool = False
 
     def proxy_with_login(self) -> str:
         """Return the URL of the proxy with the login from the environment. It must not appear in a message."""

@@ -26,6 +26,8 @@ from etcd_operator.core.problem import sentences
 
 #: The responses with which a store denies or does not support the deletion of a version.
 _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.NOT_IMPLEMENTED)
+#: With botocore's random delays, these attempts take about a minute.
+_MAX_ATTEMPTS = 14
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----END")
 #: What `openssl x509 -addtrust serverAuth` appends to a certificate: SEQUENCE { SEQUENCE { OID serverAuth } } in DER.
 _TRUSTED_FOR_SERVERS = bytes.fromhex("300c300a06082b06010505070301")
@@ -106,7 +108,7 @@ def open_versions(settings: BucketSettings) -> Iterator[Versions]:
         config = Config(
             connect_timeout=10,
             read_timeout=30,
-            retries={"mode": "standard"},
+            retries={"mode": "standard", "total_max_attempts": _MAX_ATTEMPTS},
             proxies={"http": proxy, "https": proxy} if proxy else None,
             proxies_config={"proxy_ca_bundle": ca_bundle},
             s3={"addressing_style": "virtual" if settings.config["virtual_hosted_style_request"] else "path"},
