@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework.backups import (
     apply_backup,
@@ -65,6 +66,26 @@ def wait_for_new_backup(etcd: Etcd, previous: str = "") -> Manifest:
             timeout=150,
         )["status"]
     )
+
+
+def test_second_store_is_restored_while_the_first_is_gone(etcd: Etcd, s3: S3Server) -> None:
+    """The first store has continuous backup, which the plugin prefers. The restore includes its safety snapshot."""
+    plugin = Plugin(etcd.cluster.kubeconfig, etcd.namespace)
+    etcd.create(members=1)
+    start_recording(etcd, s3)
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    metadata = {"name": "second", "namespace": etcd.namespace}
+    etcd.cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim})
+    etcd.cluster.apply(schedule(etcd, {"volume": {"claimName": "second"}}, schedule="@yearly") | {"metadata": metadata})
+    etcd.put("greeting", "old")
+    s3.stop()
+    try:
+        plugin.run("backup", etcd.name, "--schedule", "second")
+        etcd.put("greeting", "new")
+        plugin.run("restore", etcd.name, "--schedule", "second", "--latest", "--yes")
+    finally:
+        s3.start()
+    assert etcd.read("greeting") == "old"
 
 
 def test_backups_without_an_etcdbackup_expire_beside_a_drill(etcd: Etcd, s3: S3Server) -> None:
