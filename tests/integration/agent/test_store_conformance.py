@@ -278,6 +278,10 @@ def s3(front: Front, bucket: str, **fields: Any) -> dict[str, Any]:
     return {"s3": {"bucket": bucket, "endpoint": front.url, **fields}}
 
 
+def is_probe(request: Request) -> bool:
+    return request.headers.get("Content-Length") == "1"
+
+
 def azure(front: Front, **fields: Any) -> dict[str, Any]:
     endpoint = f"{front.url}/{azurite.ACCOUNT}"
     return {"azure": {"account": azurite.ACCOUNT, "container": azurite.CONTAINER, "endpoint": endpoint, **fields}}
@@ -290,7 +294,8 @@ async def test_every_upload_has_a_checksum_unless_it_is_disabled(
     connect: Connect, front: Front, seaweedfs: str, fields: dict[str, str], is_sent: bool
 ) -> None:
     await save_backup(connect(s3(front, new_bucket(seaweedfs), **fields)), "a", size=LARGE)
-    assert [request.has_checksum for request in front.requests if request.method == "PUT"] == [is_sent] * 4
+    uploads = [request for request in front.requests if request.method == "PUT" and not is_probe(request)]
+    assert [request.has_checksum for request in uploads] == [is_sent] * 4
 
 
 async def test_directory_marker_is_not_a_file(connect: Connect, front: Front, seaweedfs: str) -> None:
@@ -326,8 +331,8 @@ async def test_new_objects_request_the_encryption_and_storage_class(
         with pytest.raises(StoreError, match="Stop"):
             await upload
     names = ("x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id", "x-amz-storage-class")
-    sent = [[request.headers[name] for name in names] for request in front.requests if request.creates_object]
-    assert sent == [list(fields.values())] * 3
+    _probe, *uploads = (request for request in front.requests if request.creates_object)
+    assert [[request.headers[name] for name in names] for request in uploads] == [list(fields.values())] * 3
 
 
 async def test_policy_that_requires_encryption_is_explained(connect: Connect, front: Front, seaweedfs: str) -> None:
