@@ -257,7 +257,7 @@ async def test_interrupted_scan_leaves_no_process_or_file(
     process = await laptop.start(laptop.plugin, *arguments, f"--at={source.last_revision}", *LOCAL, IDENTITY)
     try:
         await asyncio.wait_for(is_scanning.wait(), TIMEOUT_SECONDS)
-        assert list((laptop.home / "tmp").rglob("*.db*"))
+        assert laptop.list_created_files()  # The snapshot in this directory has no name.
         # A terminal signals the whole process group, which includes the agent.
         os.kill(-process.pid if is_from_terminal else process.pid, signal.SIGINT)
         _, errors = await asyncio.wait_for(process.communicate(), TIMEOUT_SECONDS)
