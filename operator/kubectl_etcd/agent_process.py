@@ -24,6 +24,7 @@ from etcd_operator.core.keyspace.layout import printable
 from etcd_operator.core.problem import sentences
 from kubectl_etcd.cluster.kubectl import KubectlError, kill_after
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import read_small_file
 from kubectl_etcd.store_file import read_store
 
 #: -P keeps the working directory out of the module search path.
@@ -127,16 +128,11 @@ def _aws_credentials(store: Store) -> dict[str, str]:
     }
 
 
-def link_identity(identity_file: Path, folder: Path) -> dict[str, str]:
-    """Link an age key file into a new folder, as if a Secret were mounted. Return the agent's variable for it.
-
-    Raises:
-        CommandError: The file has no private key.
-    """
-    if not identity_file.is_file():
-        raise CommandError(f"{identity_file} does not exist, or is not a regular file.")
-    if not parse_identities([identity_file.read_bytes()]):
+def identity_environment(identity_file: Path) -> dict[str, str]:
+    """Return the variable with the private keys of a file or a pipe, for a local agent. Raises `CommandError`."""
+    content = read_small_file(identity_file)
+    # An editor or a shell on Windows adds a byte order mark, and may write UTF-16.
+    identities = parse_identities([content.translate(None, b"\0\xef\xbb\xbf\xfe\xff")])
+    if not identities:
         raise CommandError(f"{identity_file} has no age private key. Pass the file that age-keygen wrote.")
-    folder.mkdir()
-    (folder / "key").symlink_to(identity_file.resolve())
-    return {IDENTITY_VARIABLE: json.dumps({"folder": str(folder), "secret": identity_file.name})}
+    return {IDENTITY_VARIABLE: json.dumps({"keys": list(map(str, identities)), "secret": identity_file.name})}

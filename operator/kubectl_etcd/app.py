@@ -1,28 +1,44 @@
 """The command line. Each command imports its implementation when it runs, so that help and completion start quickly."""
 
 import re
-from collections.abc import Iterator
-from contextlib import contextmanager
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
 from typer import Argument, BadParameter, Context, Exit, Option, Typer
 
+from kubectl_etcd import past_app
 from kubectl_etcd.cluster.kubectl import Kubectl
-from kubectl_etcd.flags import StrictCommand, object_namespaces, refuse_global_flags
+from kubectl_etcd.flags import StrictCommand, refuse_global_flags, with_flag_groups
 from kubectl_etcd.help import GroupedCommands
-from kubectl_etcd.model.arguments import (
-    GLOBAL_FLAGS,
-    ChangeOptions,
-    Consumer,
-    DataOptions,
-    Output,
-    ReadOptions,
-    Side,
-    SourceOptions,
-    parse_timeout,
+from kubectl_etcd.model.arguments import GLOBAL_FLAGS, ChangeOptions, Consumer, Side, SourceOptions, parse_timeout
+from kubectl_etcd.options import (
+    AllNamespaces,
+    AllowMissingChecksum,
+    At,
+    DryRun,
+    EitherName,
+    ExpiresAfter,
+    Format,
+    FromBackup,
+    IdentitySecret,
+    KubeNamespaces,
+    Latest,
+    Local,
+    Migration,
+    Name,
+    OptionalName,
+    Overwrite,
+    Prefix,
+    Resources,
+    Schedule,
+    StoreFile,
+    Timeout,
+    Wait,
+    Yes,
+    data_options,
+    path_from_environment,
+    usage_errors,
 )
 
 app = Typer(
@@ -39,80 +55,13 @@ _EPILOG = f"Global options: -n, {', '.join(GLOBAL_FLAGS)}."
 command = app.command(cls=StrictCommand, epilog=_EPILOG)
 migrate_command = partial(migrate.command, cls=StrictCommand, epilog=_EPILOG)
 
-Name = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdCluster.")]
-EitherName = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdCluster or UnmanagedEtcd.")]
-OptionalName = Annotated[str | None, Argument(metavar="NAME", help="Name of the cluster. Default: all.")]
-AllNamespaces = Annotated[bool, Option("--all-namespaces", "-A", help="List across all namespaces.")]
-Format = Annotated[Output | None, Option("--output", "-o", help="Print the result in this format.")]
-Wait = Annotated[bool, Option(help="Show the progress until the operation ends.")]
-Timeout = Annotated[str, Option(metavar="DURATION", help="How long to wait. The operation continues afterward.")]
-DryRun = Annotated[bool, Option("--dry-run", help="Validate and print the manifest without changing anything.")]
-Yes = Annotated[bool, Option("--yes", "-y", help="Do not ask for confirmation.")]
-Migration = Annotated[str, Argument(metavar="NAME", help="Name of the EtcdMigration.")]
-StoreFile = Annotated[Path | None, Option(metavar="FILE", help="YAML file with the value of spec.store.")]
-Schedule = Annotated[
-    str | None, Option(metavar="NAME", help="Read the store of this EtcdBackupSchedule. Default: the cluster's.")
-]
-Overwrite = Annotated[bool, Option("--overwrite", help="Overwrite existing files.")]
-FromBackup = Annotated[
-    str | None, Option("--from", metavar="BACKUP", help="Backup to read. With --at, the base backup.")
-]
-At = Annotated[
-    str | None, Option(metavar="POINT", help='A time such as 2026-01-31T14:02:00Z or "15m ago", or a revision.')
-]
-Latest = Annotated[bool, Option("--latest", help="Read the latest point in the store, including continuous backup.")]
-IdentitySecret = Annotated[
-    str | None, Option(metavar="SECRET", help="Secret with the age private key of an encrypted backup.")
-]
-Local = Annotated[bool, Option("--local", help="Read --store from this computer, with your own credentials.")]
-IdentityFile = Annotated[Path | None, Option(metavar="FILE", help="With --local, the file with the age private key.")]
-FromFile = Annotated[
-    Path | None,
-    Option("--from-file", metavar="FILE", help="Read this snapshot file: raw, gzip, zlib, LZW, zstd or zip."),
-]
-AllowMissingChecksum = Annotated[
-    bool, Option("--allow-missing-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
-]
-ClusterAndObjects = Annotated[
-    list[str] | None,
-    Argument(
-        metavar="NAME [TYPE[/NAME]]...",
-        help="Name of the cluster, then objects or types. With --local or --from-file, omit the cluster.",
-        show_default=False,
-    ),
-]
-KubeNamespaces = Annotated[
-    list[str] | None, Option(metavar="NAME", help="Only objects in this namespace. Can be repeated.")
-]
-Resources = Annotated[
-    list[str] | None, Option(metavar="TYPE", help="Only objects of this type, such as secrets. Can be repeated.")
-]
-Prefix = Annotated[
-    str | None,
-    Option(metavar="KEY", help="An application's keys at and below this path. For objects, the API server's prefix."),
-]
-ShowSecrets = Annotated[bool, Option("--show-secrets", help="Print the values of Secrets.")]
-ExpiresAfter = Annotated[
-    str | None,
-    Option(metavar="DURATION", help="Time limit until the data starts to change. Default: 30m, plus about 9m per GiB."),
-]
-
 DEFAULT_TIMEOUT = "30m"
 #: The highest spec.expiresAfter, so that the wait does not end while the request is valid.
 RESTORE_TIMEOUT = "24h"
 
 
-@contextmanager
-def _usage_errors() -> Iterator[None]:
-    """Report a ValueError as invalid usage."""
-    try:
-        yield
-    except ValueError as error:
-        raise BadParameter(str(error)) from None
-
-
 def _seconds(duration: str) -> float:
-    with _usage_errors():
+    with usage_errors():
         return parse_timeout(duration)
 
 
@@ -123,32 +72,6 @@ def _check_scope(name: str | None, all_namespaces: bool) -> None:
 
 def _split_urls(values: list[str]) -> list[str]:
     return [url.strip() for value in values for url in value.split(",") if url.strip()]
-
-
-def _data_options(
-    *,
-    schedule: str | None,
-    store: Path | None,
-    backup: str | None,
-    at: str | None,
-    latest: bool,
-    identity_secret: str | None,
-) -> DataOptions:
-    """Check the flags that select data."""
-    if schedule and store:
-        raise BadParameter("Specify either --schedule or --store.")
-    if latest and (backup or at):
-        raise BadParameter("--latest cannot be combined with --from or --at.")
-    options = partial(
-        DataOptions, schedule=schedule, store=store, backup=backup, is_latest=latest, identity_secret=identity_secret
-    )
-    if at is None:
-        return options()
-    from kubectl_etcd.model.recovery_windows import parse_target
-
-    with _usage_errors():
-        target = parse_target(at, datetime.now(UTC))
-    return options(time=target.time, revision=target.revision)
 
 
 @app.callback()
@@ -233,167 +156,8 @@ def ctl(
     raise Exit(run_etcdctl(ctx.obj, name, arguments, member=member, separate_pod=separate_pod))
 
 
-@command
-def snapshot(
-    ctx: Context,
-    name: Annotated[
-        str | None, Argument(metavar="NAME", help="Name of the cluster. With --local or --from-file, omit it.")
-    ] = None,
-    file: Annotated[Path | None, Argument(metavar="FILE", help="File to write. It must not exist.")] = None,
-    member: Annotated[str | None, Option(help="Member to read. Default: the one with the newest data.")] = None,
-    backup: FromBackup = None,
-    at: At = None,
-    latest: Latest = False,
-    schedule: Schedule = None,
-    store: StoreFile = None,
-    identity_secret: IdentitySecret = None,
-    local: Local = False,
-    identity_file: IdentityFile = None,
-    source_file: FromFile = None,
-    allow_missing_checksum: AllowMissingChecksum = False,
-) -> None:
-    """Save a snapshot of a member, a backup or a point in time.
-
-    The file has the format of etcdctl snapshot save, and the command prints how to restore it with etcdutl.
-
-    By default, the snapshot is of a running member, and no quorum is required. With --from, --at, --latest, --schedule
-    or --store, it is built from the store.
-
-    A temporary pod reads the member of an UnmanagedEtcd, and --member takes a client URL.
-    """
-    from kubectl_etcd.commands.snapshot import save_from_file, save_from_member, save_from_store
-
-    if name and file is None and (local or source_file):
-        file = Path(name)
-        name = None
-    if file is None:
-        raise BadParameter("Specify the name of the cluster, and the file to write.")
-    data = _data_options(
-        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
-    )
-    with _usage_errors():
-        options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
-    if name is None:
-        refuse_global_flags(ctx)
-    if allow_missing_checksum and not source_file:
-        raise BadParameter("--allow-missing-checksum requires --from-file.")
-    reads_store = data != DataOptions()
-    if member and (reads_store or source_file):
-        raise BadParameter("--member cannot be combined with a store, a backup, a point or a file.")
-    if source_file:
-        save_from_file(source_file, file, allow_missing_checksum=allow_missing_checksum)
-    elif reads_store or name is None:
-        save_from_store(ctx.obj, options, file)
-    else:
-        save_from_member(ctx.obj, name, file, member=member)
-
-
-@command
-def history(
-    ctx: Context,
-    words: ClusterAndObjects = None,
-    kube_namespace: KubeNamespaces = None,
-    resource: Resources = None,
-    prefix: Prefix = None,
-    since: Annotated[
-        str | None,
-        Option(metavar="TIME", help="Start of the period, such as 2h, 3d or a time. Default: an hour before its end."),
-    ] = None,
-    backup: FromBackup = None,
-    at: At = None,
-    latest: Latest = False,
-    schedule: Schedule = None,
-    store: StoreFile = None,
-    identity_secret: IdentitySecret = None,
-    local: Local = False,
-    identity_file: IdentityFile = None,
-    source_file: FromFile = None,
-    show_secrets: ShowSecrets = False,
-    show_all: Annotated[
-        bool, Option("--show-all", help="Include managedFields, the last-applied annotation and status updates.")
-    ] = False,
-    output: Format = None,
-) -> None:
-    """Show when writes happened, or how an object changed.
-
-    With TYPE/NAME, or with only --prefix, the command lists each change with a diff. Otherwise, it draws the creations,
-    updates and deletions over time, and names the largest deletions with the revision just before each.
-
-    The data is from the store, so it lacks the last seconds. The period ends at --at or --from, if you pass one. A
-    snapshot file has no times, and only the revisions since its last compaction.
-    """
-    from kubectl_etcd.commands.history import show_activity, show_changes
-    from kubectl_etcd.model.past.selection import parse_selection, split_cluster_name
-    from kubectl_etcd.model.recovery_windows import parse_since
-
-    data = _data_options(
-        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
-    )
-    name, objects = split_cluster_name(words or (), uses_kubernetes=not (local or source_file))
-    with _usage_errors():
-        options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
-        namespaces = object_namespaces(ctx, kube_namespace or (), has_cluster=bool(name))
-        selection = parse_selection(objects, namespaces, resource or (), prefix)
-        start = None if since is None else parse_since(since, datetime.now(UTC))
-    if source_file and since:
-        raise BadParameter("--since does not apply to a snapshot file, which has no times.")
-    if selection.objects or (prefix and not selection.selects_objects):
-        show_changes(
-            ctx.obj, options, selection, since=start, show_secrets=show_secrets, show_all=show_all, output=output
-        )
-    elif source_file:
-        raise BadParameter("A snapshot file has no times to draw. Name an object, or pass --prefix.")
-    elif show_secrets or show_all:
-        raise BadParameter("--show-secrets and --show-all require an object or --prefix.")
-    else:
-        show_activity(ctx.obj, options, selection, since=start, output=output)
-
-
-@command
-def get(
-    ctx: Context,
-    words: ClusterAndObjects = None,
-    kube_namespace: KubeNamespaces = None,
-    resource: Resources = None,
-    prefix: Prefix = None,
-    backup: FromBackup = None,
-    at: At = None,
-    latest: Latest = False,
-    schedule: Schedule = None,
-    store: StoreFile = None,
-    identity_secret: IdentitySecret = None,
-    local: Local = False,
-    identity_file: IdentityFile = None,
-    source_file: FromFile = None,
-    show_secrets: ShowSecrets = False,
-    show_managed_fields: Annotated[
-        bool, Option("--show-managed-fields", help="Print managedFields and the last-applied annotation.")
-    ] = False,
-    output: Format = None,
-) -> None:
-    """Print objects or keys as they were at a point in time.
-
-    The data is from the store or from a snapshot file, never from the running etcd. The default is the latest point.
-    Objects have no resourceVersion, so that you can pipe them to kubectl replace.
-    """
-    from kubectl_etcd.commands.get import show_values
-    from kubectl_etcd.model.past.selection import parse_selection, split_cluster_name
-
-    data = _data_options(
-        schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
-    )
-    name, objects = split_cluster_name(words or (), uses_kubernetes=not (local or source_file))
-    with _usage_errors():
-        options = ReadOptions(cluster=name, data=data, is_local=local, identity_file=identity_file, file=source_file)
-        namespaces = object_namespaces(ctx, kube_namespace or (), has_cluster=bool(name))
-        selection = parse_selection(objects, namespaces, resource or (), prefix)
-    if not (selection.selects_objects or prefix):
-        raise BadParameter("Name objects, such as deployment/web, or pass --kube-namespace, --resource or --prefix.")
-    if (show_secrets or show_managed_fields) and not output:
-        raise BadParameter("--show-secrets and --show-managed-fields require --output.")
-    show_values(
-        ctx.obj, options, selection, show_secrets=show_secrets, show_managed_fields=show_managed_fields, output=output
-    )
+for past_command in past_app.COMMANDS:
+    command(with_flag_groups(past_command))
 
 
 @command
@@ -514,6 +278,7 @@ def backups(
         raise BadParameter("--yes requires --delete.")
     if local:
         refuse_global_flags(ctx)
+        store = store or path_from_environment("STORE")
         if store is None or name or delete or operator_image:
             raise BadParameter("--local requires --store, and excludes NAME, --delete and --operator-image.")
         list_local_backups(store, verify=verify == "Checksum", output=output)
@@ -599,7 +364,7 @@ def restore(
         raise BadParameter("--prefix always takes a safety snapshot. Omit --no-safety-snapshot.")
     if rollback and identity_secret:
         raise BadParameter("--identity-secret does not apply to --rollback.")
-    data = _data_options(
+    data = data_options(
         schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
     )
     if not file and (sha256 is not None or allow_missing_checksum):
@@ -694,12 +459,12 @@ def undelete(
     from kubectl_etcd.commands.key_restore import restore_keys
     from kubectl_etcd.model.past.selection import key_selection
 
-    with _usage_errors():
+    with usage_errors():
         keys = key_selection(objects or (), kube_namespace or (), resource or (), prefix)
     names_objects = objects or (kube_namespace and not resource)
     if not (names_objects or backup or at or latest):
         raise BadParameter("Name the deleted objects, or specify --from, --at or --latest.")
-    data = _data_options(
+    data = data_options(
         schedule=schedule, store=store, backup=backup, at=at, latest=latest, identity_secret=identity_secret
     )
     if latest and names_objects:
@@ -1034,7 +799,7 @@ def migrate_start(
     """
     from kubectl_etcd.commands.migrate import start_migration
 
-    with _usage_errors():
+    with usage_errors():
         source = SourceOptions(
             endpoints=_split_urls(endpoints or []),
             unmanaged_etcd=unmanaged_etcd,

@@ -23,6 +23,9 @@ _FILE_PARAMETERS = (
     "file",
     "source_file",
     "identity_file",
+    "later_file",
+    "encryption_config",
+    "target_kubeconfig",
     "directory",
     "store",
     "kubeconfig",
@@ -110,7 +113,7 @@ def _choices(annotation: object) -> list[str]:
 
 
 def _look_up(kubectl: Kubectl, parameter: str, *, cluster: str) -> list[str]:
-    if parameter == "context":
+    if parameter in ("context", "target_context"):
         return kubectl.run("config", "get-contexts", "--output=name").splitlines()
     objects = []
     if parameter == "member":

@@ -6,19 +6,25 @@ import re
 import secrets
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cache, partial
 from pathlib import Path
 from typing import BinaryIO, Literal
 
+import yaml
+
 from etcd_operator.core.helper.protocol import ErrorCode
-from etcd_operator.core.snapshot.database import read_settings
+from etcd_operator.core.history.write import Write
+from etcd_operator.core.keyspace.selection import RefusedError
+from etcd_operator.core.snapshot.database import CurrentKeys, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.snapshot.formats import SIGNATURE_BYTES, detect_format, unpack_database
 from kubectl_etcd import terminal
 from kubectl_etcd.errors import CommandError
 
 _OPEN_FILES = Path("/proc/self/fd")
+_MAX_SMALL_FILE_BYTES = 2**20
 
 
 def check_target(path: Path, *, overwrite: bool | None) -> None:
@@ -37,9 +43,9 @@ def check_target(path: Path, *, overwrite: bool | None) -> None:
 def private_file(path: Path, *, overwrite: bool | None = None) -> Iterator[BinaryIO]:
     """Yield a file with mode 0600 that appears at `path` only if the block succeeds."""
     check_target(path, overwrite=overwrite)
-    partial = path.with_name(f".{path.name}.{secrets.token_hex(4)}.part")
+    unfinished = path.with_name(f".{path.name}.{secrets.token_hex(4)}.part")
     try:
-        descriptor = _create_unnamed(path.parent) or os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        descriptor = _create_unnamed(path.parent) or os.open(unfinished, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     except OSError as error:
         raise CommandError(f"Cannot write {path}: {error.strerror}.") from None
     try:
@@ -47,13 +53,13 @@ def private_file(path: Path, *, overwrite: bool | None = None) -> Iterator[Binar
             yield file
             file.flush()
             os.fsync(descriptor)
-            if not partial.exists():
+            if not unfinished.exists():
                 # With a descriptor, which an absolute path makes irrelevant, Python follows the link.
-                os.link(_OPEN_FILES / str(descriptor), partial, src_dir_fd=descriptor)
+                os.link(_OPEN_FILES / str(descriptor), unfinished, src_dir_fd=descriptor)
         check_target(path, overwrite=overwrite)
-        partial.replace(path)
+        unfinished.replace(path)
     finally:
-        partial.unlink(missing_ok=True)
+        unfinished.unlink(missing_ok=True)
 
 
 def _create_unnamed(folder: Path) -> int | None:
@@ -62,6 +68,49 @@ def _create_unnamed(folder: Path) -> int | None:
         with suppress(OSError):
             return os.open(folder, os.O_WRONLY | os.O_TMPFILE, 0o600)
     return None
+
+
+def read_small_file(path: Path) -> bytes:
+    """Return the content of a file or a pipe. "-" is standard input. Raises `CommandError`."""
+    return _read_bounded(path) if path.is_file() else _read_pipe(path)
+
+
+def _read_bounded(path: Path) -> bytes:
+    try:
+        with Path("/dev/stdin" if str(path) == "-" else path).open("rb") as file:
+            content = file.read(_MAX_SMALL_FILE_BYTES + 1)
+    except OSError as error:
+        raise CommandError(f"Cannot read {path}: {error.strerror}.") from None
+    if len(content) > _MAX_SMALL_FILE_BYTES:
+        raise CommandError(f"{path} has more than 1 MiB. Check that it is the right file.")
+    return content
+
+
+#: One command can need the content twice.
+_read_pipe = cache(_read_bounded)
+
+
+def read_documents(path: Path) -> list[object]:
+    """Return the documents of a YAML or JSON file. Raises `CommandError`, whose message has no part of the content."""
+    try:
+        return [document for document in yaml.safe_load_all(read_small_file(path)) if document is not None]
+    except yaml.MarkedYAMLError as error:
+        line = f" in line {error.problem_mark.line + 1}" if error.problem_mark else ""
+        raise CommandError(f"{path} is not valid YAML: {error.problem}{line}.") from None
+    except (yaml.YAMLError, ValueError, RecursionError):
+        raise CommandError(f"{path} is not valid YAML. It must be text in UTF-8 or UTF-16.") from None
+
+
+def load_decryption(path: Path | None) -> Callable[[Write], Write]:
+    """Return the function that decrypts with the file of --encryption-config, if any. Raises `CommandError`."""
+    if path is None:
+        return lambda write: write
+    from kubectl_etcd.model.past.decryption import decrypt, parse_encryption_config
+
+    try:
+        return partial(decrypt, parse_encryption_config(next(iter(read_documents(path)), None)))
+    except ValueError as error:
+        raise CommandError(f"{path} {error}") from None
 
 
 def read_pem(path: Path, kind: Literal["CERTIFICATE", "PRIVATE KEY"], *, flag: str) -> bytes:
@@ -132,3 +181,20 @@ def open_database(path: Path, *, allow_missing_checksum: bool = True) -> Iterato
             yield database
     except InvalidSnapshotError as error:
         raise CommandError(f"Cannot read {path}. {_describe_invalid_file(error)}") from None
+    except RefusedError as error:
+        raise CommandError(str(error)) from None
+
+
+@contextmanager
+def open_keys(path: Path, revision: int | None) -> Iterator[CurrentKeys]:
+    """Yield the keys of a snapshot file at a revision, or at its last. Raises `CommandError`, also for later damage."""
+    with open_database(path) as database:
+        if revision:
+            from etcd_operator.core.snapshot.merge import read_last_revision
+
+            first, last = max(read_settings(database).compacted_revision, 1), read_last_revision(database)[0]
+            if not first <= revision <= last:
+                raise CommandError(f"{path} has only the revisions from {first}, its last compaction, to {last}.")
+        with terminal.progress_bar() as update:
+            keys = CurrentKeys(database, update, revision or 0)
+        yield keys

@@ -1,6 +1,9 @@
-"""Refuses flags that a command would otherwise ignore."""
+"""Extends Typer: refuses flags that a command would otherwise ignore, and groups flags."""
 
-from collections.abc import Container, Sequence
+import inspect
+from collections.abc import Callable, Container, Sequence
+from dataclasses import is_dataclass
+from functools import wraps
 from typing import Any
 
 from typer import BadParameter, Context
@@ -47,7 +50,6 @@ def object_namespaces(ctx: Context, kube_namespaces: Sequence[str], *, has_clust
     """Return the namespaces of the objects to read. Without a cluster, -n selects one. Raises `BadParameter`."""
     if has_cluster:
         return kube_namespaces
-    refuse_global_flags(ctx, allowed=("--namespace",))
     namespace = ctx.obj.namespace
     if namespace is None:
         return kube_namespaces
@@ -56,3 +58,22 @@ def object_namespaces(ctx: Context, kube_namespaces: Sequence[str], *, has_clust
     if set(kube_namespaces) - {namespace}:
         raise BadParameter("Without a cluster, -n also selects the objects. Specify either -n or --kube-namespace.")
     return [namespace]
+
+
+def with_flag_groups(command: Callable[..., None]) -> Callable[..., None]:
+    """Replace each parameter whose type is a dataclass by its fields, because Typer has no groups of flags."""
+    own = inspect.signature(command).parameters.values()
+    groups: dict[str, Any] = {item.name: item.annotation for item in own if is_dataclass(item.annotation)}
+
+    @wraps(command)
+    def run(**values: Any) -> None:
+        built = {name: kind(**{key: values.pop(key) for key in kind.__annotations__}) for name, kind in groups.items()}
+        command(**values, **built)
+
+    expanded = (
+        inspect.signature(item.annotation).parameters.values() if item.name in groups else [item] for item in own
+    )
+    parameters = [item.replace(kind=item.KEYWORD_ONLY) for part in expanded for item in part]
+    run.__dict__["__signature__"] = inspect.Signature(parameters)
+    run.__annotations__ = {item.name: item.annotation for item in parameters}
+    return run

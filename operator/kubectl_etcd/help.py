@@ -7,8 +7,8 @@ from typer.core import TyperGroup
 COMMAND_GROUPS = {
     "Inspection Commands": ("status", "usage", "report"),
     "Access Commands": ("ctl", "export"),
-    "Backup Commands": ("backup", "backups", "snapshot", "history", "get"),
-    "Recovery Commands": ("restore", "undelete", "recover-quorum", "adopt-volumes", "accept"),
+    "Backup Commands": ("backup", "backups", "verify", "snapshot", "history", "get", "diff"),
+    "Recovery Commands": ("revert", "undelete", "restore", "recover-quorum", "adopt-volumes", "accept"),
     "Maintenance Commands": ("restart", "replace", "move-leader", "defrag", "rotate-ca", "downgrade"),
     "Lifecycle Commands": ("pause", "hibernate", "resume", "migrate"),
 }

@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 import sys
+import traceback
 
 from kubectl_etcd.app import app
 from kubectl_etcd.completion import completions
@@ -23,11 +24,16 @@ def main() -> None:
     gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
     _exit_cleanly_on_signals()
     flags, arguments = split_global_flags(sys.argv[1:])
+    failure_code = 2 if arguments[:1] == ["diff"] else 1  # As for kubectl diff, 1 means that there are differences.
     try:
         app([*map("=".join, flags.items()), *arguments], prog_name="kubectl etcd")
     except (CommandError, OSError) as error:
         message = " ".join(str(error).split())
-        sys.exit(f"error: {break_after_commands(message)}")
+        print(f"error: {break_after_commands(message)}", file=sys.stderr)
+        sys.exit(failure_code)
+    except Exception:  # noqa: BLE001 - a script must not take a crash of diff for a difference
+        traceback.print_exc()
+        sys.exit(failure_code)
     finally:
         gc.freeze()  # Otherwise, the interpreter's exit traverses all modules and models several times.
 

@@ -44,6 +44,11 @@ def serialize(document: Manifest, output: Output) -> str:
     return to_yaml(document)
 
 
+def print_document(document: Manifest, output: Output) -> None:
+    """Print one of several documents, as `kubectl get --watch` does."""
+    print(("---\n" if output == "yaml" else "") + serialize(document, output), flush=True)
+
+
 class PendingList:
     """A Kubernetes List that is printed when it is complete, because kubectl would accept the start of one in YAML.
 

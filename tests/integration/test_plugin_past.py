@@ -1,6 +1,7 @@
 """`get`, `history`, `snapshot` and `backups` without Kubernetes. The real agent reads a store in a directory."""
 
 import json
+import os
 import re
 import shlex
 import tempfile
@@ -211,3 +212,35 @@ def test_compressed_snapshot_file_is_a_source_for_each_command(past: Past) -> No
     assert len(documents(past.run("history", source, "--prefix=/app", "-ojson")[0])[0]["value"]) == 300_000
     past.run("snapshot", source, past.folder / "plain.db")
     assert (past.folder / "plain.db").read_bytes() == with_checksum(past.database)
+
+
+async def test_verify_needs_the_key_and_leaves_nothing_behind(past: Past, monkeypatch: pytest.MonkeyPatch) -> None:
+    identity, recipient = generate_key()
+    past.recipients = (recipient,)
+    await past.back_up()
+    revision = past.put(WEB, deployment(1))
+    segment = await past.record()
+    (work := past.folder / "work").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(work))
+    with pytest.raises(CommandError, match="Pass --identity-file"):
+        past.read("verify")
+    pipe, writer = os.pipe()
+    os.write(writer, f"# created by age-keygen\r\n{identity}\r\n".encode("utf-16"))
+    os.close(writer)
+    monkeypatch.setenv("KUBECTL_ETCD_IDENTITY_FILE", f"/dev/fd/{pipe}")
+    assert re.match(rf"Restorable .*keys: 2\).* revision {revision},", past.read("verify")[0])
+    segment.write_bytes(segment.read_bytes()[:-1])
+    with pytest.raises(CommandError, match="damaged"):
+        past.read("verify")
+    assert list(work.iterdir()) == []
+
+
+async def test_summary_of_a_namespace_also_lists_its_changes(past: Past) -> None:
+    await past.back_up()
+    revisions = [past.put(WEB, deployment(replicas)) for replicas in (1, 2)]
+    await past.record()
+    summary = json.loads(past.read("history", SINCE_START, "--kube-namespace=shop", "-ojson")[0])
+    assert summary["resources"] == {"deployments": {"created": 1, "updated": 1, "deleted": 0}}
+    assert [change["revision"] for change in summary["changes"]] == revisions
+    lines = past.read("history", SINCE_START, "deployments", f"--until={revisions[0]}")[0].splitlines()
+    assert lines[-1].split()[:3] == [time_of(revisions[0]), str(revisions[0]), "Created"]

@@ -33,7 +33,7 @@ TERMINATION_LOG = Path("/dev/termination-log")
 
 _PROCESS_STATUS = Path("/proc/self/status")
 #: The subcommands whose task and output `PLUGIN_PROTOCOL` covers.
-_PLUGIN_SUBCOMMANDS = ("list", "delete", "usage", "read")
+_PLUGIN_SUBCOMMANDS = ("list", "delete", "usage", "read", "serve")
 
 
 def _build_parser() -> argparse.ArgumentParser:
@@ -52,6 +52,7 @@ def _build_parser() -> argparse.ArgumentParser:
     add("remove", "backup.remove:main", "Delete a backup from its store.")
     add("relay", "restore.relay:main", "Serve a backup from a volume to the pods that restore it.")
 
+    add("serve", "history.remote_store:serve", "Send the files of a store that standard input requests.")
     add("select", "catalog.selection:main", "Select the backup and the revision that a source means.")
     listing = add("list", "catalog.listing:main", "Print the backups and the recovery windows in a store.")
     listing.add_argument("--verify", action="store_true", help="Download each file, and verify its checksums.")

@@ -1,6 +1,8 @@
-"""Runs the agent's `read` command for `get`, `history` and `snapshot`, in a temporary pod or with --local."""
+"""Runs the agent's `read` command in a temporary pod, or on this computer if the private key or the store is here."""
 
+import os
 import secrets
+import shlex
 import sys
 import tempfile
 from collections.abc import Callable, Generator, Iterator
@@ -25,7 +27,8 @@ from kubectl_etcd.agent_process import (
     LOCAL_AGENT,
     NO_RESULT_FILE,
     AgentFailedError,
-    link_identity,
+    check_agent_version,
+    identity_environment,
     local_environment,
     read_output,
 )
@@ -35,7 +38,7 @@ from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands.store import read_place
 from kubectl_etcd.commands.temporary import start_pod
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.model.arguments import ReadOptions, command_without_point
+from kubectl_etcd.model.arguments import ReadOptions, command_without_point, format_flags
 from kubectl_etcd.model.keyspace_pods import member_pod, reader_pod
 from kubectl_etcd.model.sources import default_place
 
@@ -65,11 +68,13 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
     )
     with ExitStack() as cleanup:
         show = cleanup.enter_context(terminal.activity_line())
+        identity = identity_environment(options.identity_file) if options.identity_file else {}
         if options.cluster:
             show("Starting a temporary pod")
-            lines = _run_in_pod(cleanup, kubectl, options, task)
+            lines = _run_in_pod(cleanup, kubectl, options, task, identity)
         else:
-            lines = _run_locally(cleanup, options, task)
+            assert data.store is not None, "--local requires --store"
+            lines = _run_locally(cleanup, task, local_environment(data.store)[0] | identity)
         try:
             yield from _parse_messages(lines, show)
         except KubectlError as error:
@@ -77,6 +82,7 @@ def read_messages(kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Gen
             raise CommandError(sentences(str(error), advice)) from None
         except AgentFailedError as error:
             if error.code != ErrorCode.DECRYPTION_KEY_MISSING:
+                check_agent_version(str(error))
                 raise
             raise CommandError(sentences(str(error), _advise_on_key(options))) from None
 
@@ -86,8 +92,22 @@ def _advise_on_key(options: ReadOptions) -> str:
         return f"{options.identity_file} has another key. Pass --identity-file with the right one."
     if secret := options.data.identity_secret:
         return f"Check that Secret {secret} exists in the cluster's namespace, and has the right key."
-    holder = "--identity-secret with a Secret" if options.cluster else "--identity-file with a file"
-    return f"Pass {holder} that has the age private key."
+    secret = ", or --identity-secret with a Secret" if options.cluster else ""
+    return f"Pass --identity-file with a file that has the age private key{secret}."
+
+
+def suggest_command(kubectl: Kubectl, options: ReadOptions, name: str) -> str:
+    """Return the start of another command for the same store. It is "" for an undelete without Kubernetes."""
+    data, is_undelete = options.data, name == "undelete"
+    flags = {"--schedule": data.schedule, "--store": str(data.store or ""), "--identity-secret": data.identity_secret}
+    if options.identity_file and is_undelete:
+        flags["--identity-secret"] = "SECRET"  # Its pod decrypts the backup.
+    elif options.identity_file:
+        flags["--identity-file"] = str(options.identity_file)
+    words = shlex.join([options.cluster or "--local", *format_flags(flags)])
+    if options.cluster is None:
+        return "" if is_undelete else f"kubectl etcd {name} {words}"
+    return f"kubectl etcd {name} {kubectl.scope(kubectl.current_namespace())} {words}"
 
 
 def read_member(kubectl: Kubectl, cluster: ProtectedEtcd) -> Generator[Message, None, None]:
@@ -122,19 +142,17 @@ def _describe_progress(update: ProgressUpdate) -> str:
     return f"{activity} {format_percentage(update.done, update.total)}" if update.total else activity
 
 
-def _run_locally(cleanup: ExitStack, options: ReadOptions, task: ReadTask) -> Iterator[bytes]:
-    assert options.data.store is not None, "--local requires --store"
-    environment, _ = local_environment(options.data.store)
-    environment[TASK_VARIABLE] = TypeAdapter(ReadTask).dump_json(task).decode()
+def _run_locally(cleanup: ExitStack, task: ReadTask, environment: dict[str, str]) -> Iterator[bytes]:
+    environment = environment | {TASK_VARIABLE: TypeAdapter(ReadTask).dump_json(task).decode()}
     folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kubectl-etcd-")))
-    if options.identity_file:
-        environment |= link_identity(options.identity_file, folder / "identity")
     command = [*LOCAL_AGENT, "read", str(folder), PLUGIN_PROTOCOL_FLAG, NO_RESULT_FILE]
     return cleanup.enter_context(closing(read_output(command, environment=environment)))
 
 
-def _run_in_pod(cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task: ReadTask) -> Iterator[bytes]:
-    """The cluster need not exist any more."""
+def _run_in_pod(
+    cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task: ReadTask, identity: dict[str, str]
+) -> Iterator[bytes]:
+    """The cluster need not exist any more. With a local `identity`, the pod only passes on the store's files."""
     assert options.cluster is not None
     data, inventory = options.data, read_inventory(kubectl)
     cluster = inventory.find_cluster(options.cluster) or ProtectedEtcd()
@@ -149,14 +167,18 @@ def _run_in_pod(cleanup: ExitStack, kubectl: Kubectl, options: ReadOptions, task
     place = place or default_place(inventory, options.cluster, data.backup)
     known = inventory.query(place, options.cluster, command="")
     query = replace(task.query, cluster=known.cluster, schedule=known.schedule)
-    task = replace(task, query=query, known_prefixes=cluster.key_prefixes, shares_node_disk=True)
-    default_identity = place.encryption.identity_ref if place.encryption else None
+    task = replace(task, query=query, known_prefixes=cluster.key_prefixes, shares_node_disk=not identity)
+    default_identity = place.encryption.identity_ref if place.encryption and not identity else None
     identity_secret = data.identity_secret or (default_identity.name if default_identity else None)
     agent = cluster.agent or find_agent(kubectl)
     name = _pod_name()
     pod, policy = reader_pod(name, place.store, task, cluster, agent, identity_secret)
     start_pod(cleanup, kubectl, pod, policy, outcome="The store was not read", advice=_POD_ADVICE)
-    return _execute_reader(cleanup, kubectl, name)
+    if not identity:
+        return _execute_reader(cleanup, kubectl, name)
+    serve = [*AGENT_COMMAND, "serve", PLUGIN_PROTOCOL_FLAG, NO_RESULT_FILE]
+    command = kubectl.command("exec", "--stdin", name, f"--container={STORE_CONTAINER}", "--", *serve)
+    return _run_locally(cleanup, replace(task, store_command=tuple(command)), {**os.environ, **identity})
 
 
 def _pod_name() -> str:

@@ -4,22 +4,28 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
+from etcd_operator.api.backup import EtcdBackup
 from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import EtcdRestore, restore_name_of
 from etcd_operator.core.backup.protected import ProtectedEtcd
 from etcd_operator.core.kube.conditions import as_json
+from etcd_operator.core.problem import sentences
+from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.controllers import controller_warnings
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands import changes
 from kubectl_etcd.commands.backups import request_manifest
+from kubectl_etcd.commands.diff import Comparer
 from kubectl_etcd.commands.sources import Choice, choose_source
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model import consequences, progress
-from kubectl_etcd.model.arguments import ChangeOptions, DataOptions
+from kubectl_etcd.model.arguments import ChangeOptions, DataOptions, ReadOptions
 from kubectl_etcd.model.backups import expiry_fields
+from kubectl_etcd.model.past.differences import describe_restore
+from kubectl_etcd.model.past.listing import describe_point
 from kubectl_etcd.model.sources import waits_for_other_data
 
 
@@ -42,6 +48,8 @@ def restore_data(
     if waits_for_other_data(cluster):
         _start_with(kubectl, cluster, choice, effects, options)
         return
+    if choice.data and not choice.source.is_latest and (options.dry_run or not options.yes):
+        effects.append(_count_changes(kubectl, name, data, choice))
     effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     spec = {**choice.spec, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
@@ -49,6 +57,27 @@ def restore_data(
         kubectl, request_manifest("EtcdRestore", restore_name, cluster, spec), dry_run=options.dry_run
     )
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
+
+
+def _count_changes(kubectl: Kubectl, name: str, data: DataOptions, choice: Choice) -> str:
+    """Compare the point with the latest one in the store. A failure must not prevent the restore."""
+    if isinstance(choice.data, EtcdBackup):
+        data = replace(data, backup=choice.data.location.stored_name)
+    secret = (choice.decryption or {}).get("identityRef", {}).get("name")
+    comparer = Comparer(kubectl, ReadOptions(cluster=name, data=replace(data, identity_secret=secret)))
+    terminal.note("Counting the changes. To skip this, press Ctrl-C once.")
+    try:
+        changed = describe_restore(comparer.compare())
+    except CommandError as error:
+        return f"The changes could not be counted. {error}"
+    except KeyboardInterrupt:
+        return "The changes were not counted."
+    assert comparer.start is not None
+    assert comparer.end is not None
+    if (comparer.start.timeline_id, comparer.start.revision) == (comparer.end.timeline_id, comparer.end.revision):
+        return "The changes could not be counted, because the store has no later data."
+    latest = describe_point(comparer.end, datetime.now(UTC))
+    return sentences(f"Compared with the latest point in the store, {latest}: {changed}", comparer.end.note)
 
 
 def _start_with(

@@ -96,6 +96,8 @@ def _report_catalog(
         raise CommandError(f"{count} of {count_of(len(backups), 'backup')} cannot be restored.")
     if damaged:
         raise CommandError(f"These files are damaged: {list_names(damaged)}. The recovery windows show what is intact.")
+    if verify:
+        terminal.note("Checksums need no private key. To prove that you can restore, run kubectl etcd verify.")
 
 
 def delete_stored_backups(

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Literal
 
 Output = Literal["json", "yaml"]
+NameOutput = Literal["json", "yaml", "name"]
+ValueOutput = Literal["json", "yaml", "name", "raw"]
 Consumer = Literal["kubeadm", "kind", "cluster-api", "env"]
 #: Which of a cluster's two CAs a command acts on.
 Side = Literal["client", "peer"]
@@ -44,7 +46,7 @@ class DataOptions:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReadOptions:
-    """The flags that say where `get`, `history` and `snapshot` read. Raises ValueError if they contradict each other.
+    """The flags that say where a command reads past data. Raises ValueError if they contradict each other.
 
     Attributes:
         cluster: The EtcdCluster's name. It is None with `is_local` or `file`, which do not use Kubernetes.
@@ -55,21 +57,21 @@ class ReadOptions:
     is_local: bool = False
     identity_file: Path | None = None
     file: Path | None = None
+    encryption_config: Path | None = None
 
     def __post_init__(self) -> None:
-        if self.file and (self.data != DataOptions() or self.identity_file or self.is_local):
-            raise ValueError("--from-file cannot be combined with --local, a store, a backup, a point or a key.")
+        if self.file and self.data.time:
+            raise ValueError("A snapshot file has no times. Pass a revision, as kubectl etcd history lists them.")
+        if self.file and (self.data != DataOptions(revision=self.data.revision) or self.identity_file or self.is_local):
+            raise ValueError("--from-file cannot be combined with --local, a store, a backup or a key.")
         if self.is_local and not self.data.store:
             raise ValueError("--local requires --store.")
         if self.is_local and self.data.identity_secret:
             raise ValueError("--local cannot read a Secret. Pass --identity-file instead of --identity-secret.")
-        if self.identity_file and not self.is_local:
-            raise ValueError("--identity-file requires --local. A pod needs --identity-secret.")
+        if self.identity_file and self.data.identity_secret:
+            raise ValueError("Specify either --identity-file or --identity-secret.")
         if self.cluster and (self.is_local or self.file):
-            raise ValueError(
-                f"With --local or --from-file, omit the name of the EtcdCluster ({self.cluster}). In get and history, "
-                "an uncommon type needs --resource."
-            )
+            raise ValueError(f"With --local or --from-file, omit the name of the EtcdCluster ({self.cluster}).")
         if not (self.cluster or self.is_local or self.file):
             raise ValueError("Specify the name of the EtcdCluster first, or pass --local or --from-file.")
 

@@ -1,9 +1,7 @@
-"""Parses the values of `--at` and `--since`, and draws the recovery windows."""
+"""Draws the recovery windows."""
 
-import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from rich.console import Group
 from rich.text import Text
@@ -14,44 +12,13 @@ from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.store.listing import Catalog
 from etcd_operator.core.store.segments import timeline_id_in
 from etcd_operator.core.store.selection import NEXT_SEGMENT_TIMEOUT
-from etcd_operator.core.store.windows import Base, Target, describe_untimed_periods, find_windows
+from etcd_operator.core.store.windows import Base, describe_untimed_periods, find_windows
 from kubectl_etcd.model.formats import duration, relative, table
 
 TIMELINE_COLUMNS = 60
-_AGO = re.compile(r"(?:(\d{1,4})d)?(?:(\d{1,5})h)?(?:(\d{1,7})m)?(?:(\d{1,9})s)? ago")
-#: The part of ISO 8601 that has one reading. `datetime` would also take 14.30 for 14:00, and 14-15 for a time zone.
-_TIME = re.compile(
-    r"(\d{4}-?\d\d-?\d\d[Tt ]\d\d:?\d\d)(?:(:?\d\d)(?:[.,]\d+)?)? ?(Z|UTC|[+-](?:0\d|1[0-4])(?::?[0-5]\d)?)?"
-)
 
 #: The windows by the name of their schedule, oldest first.
 Windows = Mapping[str, Sequence[RecoveryWindow]]
-
-
-def parse_target(text: str, now: datetime) -> Target:
-    """Parse the value of --at. Raises ValueError."""
-    if re.fullmatch("[1-9][0-9]{0,14}", text):
-        return Target(revision=int(text))
-    if (match := _AGO.fullmatch(text)) and any(match.groups()):
-        days, hours, minutes, seconds = (int(part or 0) for part in match.groups())
-        age = timedelta(days=days, hours=hours, minutes=minutes, seconds=seconds)
-        return Target(time=(now - age).replace(microsecond=0))
-    if match := _TIME.fullmatch(text):
-        if not match[3]:
-            raise ValueError("The time in --at has no time zone. Append Z for UTC, or an offset such as +01:00.")
-        with suppress(ValueError, OverflowError):
-            time = datetime.fromisoformat("".join(match.groups("")).replace("UTC", "Z"))
-            return Target(time=time.astimezone(now.tzinfo))
-    raise ValueError('--at must be a time such as 2026-01-31T14:02:00Z or "15m ago", or a revision.')
-
-
-def parse_since(text: str, now: datetime) -> datetime:
-    """Parse the value of --since. Raises ValueError."""
-    for spelling in (f"{text} ago", text):
-        with suppress(ValueError):
-            if time := parse_target(spelling, now).time:
-                return time
-    raise ValueError("--since must be a duration such as 2h or 3d, or a time such as 2026-01-31T14:02:00Z.")
 
 
 def windows_of(catalog: Catalog) -> Windows:

@@ -141,7 +141,7 @@ def _notes(backup: StoredBackup, review: Review, *, is_verified: bool) -> list[s
     assert manifest is not None, "a backup without a manifest has a problem"
     applies = {
         "Latest": any(isinstance(point, Point) and manifest is point.base for point in review.latest.values()),
-        "Verified": is_verified,
+        "ChecksumOK": is_verified,
         "SafetySnapshot": manifest.safety_snapshot,
         "Corrupt": manifest.corrupt,
         "WithoutQuorum": not manifest.confirmed,

@@ -45,7 +45,7 @@ def test_backups_are_listed_verified_and_restored_from_the_store_alone(
         limit_cpu(new)
         apply_s3_secrets(new, s3)
         *_, monday, friday = plugin.run("backups", "--store", file, "--verify=Checksum").splitlines()
-        assert (monday.split()[0], monday.endswith(" Verified"), friday.endswith("Latest, Verified")) == (
+        assert (monday.split()[0], monday.endswith(" ChecksumOK"), friday.endswith("Latest, ChecksumOK")) == (
             "monday",
             True,
             True,

@@ -34,7 +34,7 @@ def test_time_before_the_window_is_refused(past: Past) -> None:
 
 def test_listing_shows_one_window_and_no_problem(past: Past) -> None:
     output = "".join(past.read("backups", "--verify=Checksum"))
-    assert (output.count("Restorable"), output.count("Verified"), "missing" in output) == (1, 3, False)
+    assert (output.count("Restorable"), output.count("ChecksumOK"), "missing" in output) == (1, 3, False)
 
 
 @pytest.mark.parametrize("selection", [SELECTION, ()], ids=["changes", "summary"])

@@ -15,6 +15,7 @@ from typer import BadParameter
 
 from devtools.project import ROOT
 from etcd_operator.core.history.write import Write
+from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.protobuf import encode_fields
 from kubectl_etcd.commands import reading
 from kubectl_etcd.errors import CommandError
@@ -63,7 +64,8 @@ def test_nothing_is_printed_if_an_object_has_an_unknown_field(past: Past, select
 
 @pytest.mark.parametrize("output", ["-oyaml", "-ojson"])
 def test_nothing_is_printed_if_the_agent_fails_after_some_objects(past: Past, output: str) -> None:
-    def fail_midway(*_: object) -> Iterator[Write]:
+    def fail_midway(*_: object) -> Iterator[Selection | Write]:
+        yield Selection(prefix="/app")
         for name in (b"a", b"b", b"c"):
             yield Write(key=b"/app/" + name, value=b"1", revision=2, version=1)
         raise CommandError("The connection was lost.")

@@ -5,51 +5,14 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from etcd_operator.api.continuous import RecoveryWindow
-from etcd_operator.core.store.windows import Target
 from kubectl_etcd import terminal
-from kubectl_etcd.model.recovery_windows import close_windows, parse_target, windows_view
+from kubectl_etcd.model.recovery_windows import close_windows, windows_view
 
 NOW = datetime(2026, 1, 31, 14, 0, tzinfo=UTC)
 WINDOWS = (
     RecoveryWindow(cluster_id="e1", start=NOW - timedelta(hours=5), end=NOW - timedelta(minutes=62, seconds=20)),
     RecoveryWindow(cluster_id="e1", start=NOW - timedelta(minutes=62)),
 )
-
-
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("15m ago", Target(time=NOW - timedelta(minutes=15))),
-        ("1d2h ago", Target(time=NOW - timedelta(hours=26))),
-        ("2026-01-31T15:00:00+01:00", Target(time=NOW)),
-        ("2026-01-31 14:00:00 UTC", Target(time=NOW)),
-        ("2026-01-31 14:00 UTC", Target(time=NOW)),
-        ("2026-01-31 09:00:00.9 -0500", Target(time=NOW)),
-        ("20260131T140000Z", Target(time=NOW)),
-        ("1234", Target(revision=1234)),
-    ],
-)
-def test_target_is_parsed(text: str, expected: Target) -> None:
-    assert parse_target(text, NOW) == expected
-
-
-@pytest.mark.parametrize("text", ["15m", " ago", "15 ago", "0", "2026-01-31T14:00:00", "yesterday", "latest", ""])
-def test_ambiguous_target_is_rejected(text: str) -> None:
-    with pytest.raises(ValueError, match="--at"):
-        parse_target(text, NOW)
-
-
-@pytest.mark.parametrize(
-    "time", ["14.30 UTC", "14,30Z", "14:30.45Z", "14-15", "14:30-45", "14:30+01.30", "14:30+01:90", "25:00Z"]
-)
-def test_time_that_would_be_misread_is_rejected(time: str) -> None:
-    with pytest.raises(ValueError, match="--at must be"):
-        parse_target(f"2026-01-31 {time}", NOW)
-
-
-def test_time_before_the_first_year_is_rejected() -> None:
-    with pytest.raises(ValueError, match="--at must be"):
-        parse_target("0001-01-01T00:00+01:00", NOW)
 
 
 def test_window_that_is_not_confirmed_ends_at_its_confirmation() -> None:

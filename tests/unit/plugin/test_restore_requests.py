@@ -1,6 +1,7 @@
 """The objects that `restore` and `undelete` create for their flags."""
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from typer.testing import CliRunner
@@ -13,8 +14,9 @@ from etcd_operator.core.keyspace.election import ControlPlane, Election
 from etcd_operator.core.kube.names import Manifest
 from kubectl_etcd.app import RESTORE_TIMEOUT, app
 from kubectl_etcd.cluster import controllers, objects
-from kubectl_etcd.commands import changes, key_restore, restore
+from kubectl_etcd.commands import changes, diff, key_restore, restore
 from kubectl_etcd.commands.sources import Choice
+from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import parse_timeout
 from kubectl_etcd.model.key_restores import key_restore_consequences
 from support.plugin import backup, cluster
@@ -38,6 +40,7 @@ def surroundings(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "binding_manifests", lambda *_: [])
     monkeypatch.setattr(changes, "confirm", lambda *_: None)
     monkeypatch.setattr(changes, "create", create)
+    monkeypatch.setattr(diff, "read_messages", Mock(side_effect=CommandError("The store is down.")))
     for module in (restore, key_restore):
         monkeypatch.setattr(module, "choose_source", lambda *_, **__: CHOICE)
 
@@ -103,9 +106,13 @@ def test_prompt_names_the_controllers_that_are_not_restarted(
 def test_ordinary_restore_has_three_facts_and_no_warning(monkeypatch: pytest.MonkeyPatch) -> None:
     shown: list[str] = []
     monkeypatch.setattr(changes, "confirm", lambda _kubectl, _cluster, lines, _options: shown.extend(lines))
-    request_of("restore a --from=b")
+    request_of("restore a --from=b --yes")
     data, loss, outage = shown
     assert ("backup b" in data, "will be lost" in loss, "unavailable" in outage) == (True, True, True)
+
+
+def test_restore_goes_on_if_its_changes_cannot_be_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "The changes could not be counted. The store is down." in prompt_of("restore a --from=b", monkeypatch)
 
 
 @pytest.mark.parametrize(("count", "expected"), [(1, "1 key"), (2, "2 keys")])

@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, asynccontextmanager
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import chain, starmap
@@ -17,17 +17,17 @@ from etcd_operator.agent.catalog.selection import find_point
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.history.counting import WriteClassifier
+from etcd_operator.agent.history.remote_store import connect_store
 from etcd_operator.agent.keyspace.usage import download_from_member
 from etcd_operator.agent.replay.base_history import read_arrivals, read_lead_in
 from etcd_operator.agent.replay.codec import Record
 from etcd_operator.agent.replay.fetch import check_node_space, fetch_into
-from etcd_operator.agent.replay.keys import open_keys, read_anchor
+from etcd_operator.agent.replay.keys import advance_keys, open_keys, read_anchor
 from etcd_operator.agent.replay.locating import count_keys
 from etcd_operator.agent.replay.merging import MergeTarget
 from etcd_operator.agent.replay.pack_index import DELETED
 from etcd_operator.agent.replay.reader import Anchor, Batch, SegmentReader, Visitor
 from etcd_operator.agent.replay.unpacking import IndexQuery
-from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.agent.store.interface import ReadOnlyStore
@@ -39,6 +39,7 @@ from etcd_operator.core.history.earlier import EarlierWrites
 from etcd_operator.core.history.keys import KeyFilter
 from etcd_operator.core.history.period import (
     LeadIn,
+    can_advance,
     describe_unreadable_part,
     find_last_point,
     find_lead_in,
@@ -57,18 +58,21 @@ from etcd_operator.core.history.protocol import (
     Write,
     format_message,
 )
+from etcd_operator.core.keyspace.selection import RefusedError
 from etcd_operator.core.keyspace.usage import UsageTask
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import list_names, sentences
-from etcd_operator.core.snapshot.database import CurrentKeys, check_not_compacted, read_settings
+from etcd_operator.core.snapshot.database import CurrentKeys, check_not_compacted, read_contents, read_settings
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.store.listing import Catalog, timeline_of_backup
 from etcd_operator.core.store.segments import Span, from_milliseconds, to_milliseconds
-from etcd_operator.core.store.selection import Point, select
+from etcd_operator.core.store.selection import Point, is_in_next_segment, select
 from etcd_operator.core.store.windows import Target, UntimedPeriod, find_rewind
 
 _BLOCK_BYTES: Final = 2**20
 _PROGRESS_INTERVAL_SECONDS: Final = 1.0
+#: A recorder stores a segment every ten seconds, and an API server renews its Lease as often.
+_SEGMENT_WAIT: Final = timedelta(seconds=30)
 _DEFAULT_PERIOD: Final = timedelta(hours=1)
 #: An object that is deleted during the period can have been marked for deletion this much earlier.
 _DELETION_LOOKBACK: Final = timedelta(minutes=10)
@@ -85,10 +89,10 @@ async def main(folder: Path) -> None:
         if task.members:
             await _send_member_snapshot(task.members, folder / SCRATCH_SNAPSHOT, progress)
             return
-        store = open_store(os.environ)
-        listing = SegmentListing(store)
-        catalog = await read_catalog(store, listing)
-        await _Reader(task, store, listing, catalog, folder, progress).run()
+        async with connect_store(task.store_command) as store:
+            listing = SegmentListing(store)
+            catalog = await read_catalog(store, listing)
+            await _Reader(task, store, listing, catalog, folder, progress).run()
     finally:
         reporter.cancel()
 
@@ -131,12 +135,16 @@ class _Reader:
     keys: KeyFilter = field(init=False)
 
     def __post_init__(self) -> None:
-        self.keys = KeyFilter(self.task.selection, self.task.known_prefixes)
+        self.keys = KeyFilter(
+            self.task.selection, self.task.known_prefixes, skips_heartbeats=self.task.skips_heartbeats
+        )
 
     async def run(self) -> None:
         views = {
             "snapshot": self._send_snapshot,
+            "verify": self._verify,
             "keys": self._send_keys,
+            "differences": self._send_differences,
             "writes": self._send_writes,
             "activity": self._send_activity,
         }
@@ -150,6 +158,8 @@ class _Reader:
                 await views[self.task.view]()
         except InvalidSnapshotError as error:
             raise AgentError(error.code, str(error)) from None
+        except RefusedError as error:
+            raise AgentError(ErrorCode.INVALID_ARGUMENT, str(error)) from None
         except AgentError as error:
             if error.code is not ErrorCode.DECRYPTION_KEY_MISSING:
                 raise
@@ -175,20 +185,71 @@ class _Reader:
             await _send_file(file, self.progress)
         _send(self._position(point))
 
+    async def _verify(self) -> None:
+        point = await self._find_point()
+        async with self._fetch(point) as file:
+            self.progress.begin("Indexing")
+            contents = await asyncio.to_thread(read_contents, file)
+        _send(replace(self._position(point), keys=contents.keys))
+
     async def _send_keys(self) -> None:
         point = await self._find_point()
         target = self._prepare_download(point)
         async with open_keys(self.listing, point.base, target, self.keys, self.folder, self.progress) as (pairs, _):
-            for write in await asyncio.to_thread(self.keys.select, pairs):
+            writes = await asyncio.to_thread(self.keys.select, pairs)
+            _send(self.keys.resolve_types())
+            for write in writes:
                 _send(write)
         _send(self._position(point))
+
+    async def _send_differences(self) -> None:
+        await self._wait_for_recent_writes()
+        start, end = await self._find_point(), await self._find_end()
+        reading = (self.keys, self.folder, self.progress)
+        async with AsyncExitStack() as files:
+            opened = open_keys(self.listing, start.base, self._prepare_download(start), *reading)
+            before, _ = await files.enter_async_context(opened)
+            target = self._prepare_download(end)
+            if target and can_advance(self.task.query.part_of(self.catalog), start, end):
+                advanced = advance_keys(self.listing, start.base, before, start.revision or 0, target, *reading)
+                after = await files.enter_async_context(advanced)
+            else:
+                after, _ = await files.enter_async_context(open_keys(self.listing, end.base, target, *reading))
+            differences, unmatched = await asyncio.to_thread(self.keys.compare, before, after)
+            _send(self.keys.resolve_types())
+            for difference in differences:
+                _send(difference)
+            for write in chain.from_iterable(map(self.keys.find_system_namespaces, (before, after))):
+                _send(write)
+        _send(self._position(start))
+        _send(self._position(replace(end, note=sentences(end.note, unmatched)), self.task.until))
+
+    async def _wait_for_recent_writes(self) -> None:
+        """The last point must not precede the first. Otherwise, a recorder that has stopped is not waited for long."""
+        started = now = datetime.now(UTC)
+        query = self.task.query
+
+        def is_due(time: datetime | None) -> bool:
+            return time is not None and time <= now and is_in_next_segment(time, query.part_of(self.catalog), now)
+
+        while is_due(query.target.time) or (
+            self.task.waits_for_segment and is_due(started.replace(microsecond=0)) and now < started + _SEGMENT_WAIT
+        ):
+            await asyncio.sleep(1)
+            self.catalog, now = await read_catalog(self.store, self.listing), datetime.now(UTC)
+
+    async def _find_end(self) -> Point:
+        query = replace(self.task.query, name="", target=self.task.until)
+        return find_last_point(self.catalog, query) or await find_point(query, self.store, self.listing, self.catalog)
 
     async def _send_writes(self) -> None:
         since, parts = await self._split_period()
         for part, lead_in in self._with_lead_ins(parts):
             async with self._fetch_base(part) as base:
                 pairs, anchor, lead_in = await self._read_base(base, part, lead_in)
-                for write in await asyncio.to_thread(self.keys.select, pairs):
+                writes = await asyncio.to_thread(self.keys.select, pairs)
+                self.keys.resolve_types()
+                for write in writes:
                     _send(replace(write, is_base_backup=True))
                 _send(replace(self._start_position(part, lead_in, len(pairs)), period_start=since))
                 for write in chain.from_iterable(starmap(self._decode, await self._read_lead_in(base, part, lead_in))):
@@ -197,6 +258,7 @@ class _Reader:
             if (part.revision or 0) > lead_in.until:
                 await self._send_recorded_writes(part, lead_in.until, anchor, since)
             _send(await self._end_position(part, precedes_gap=part is not parts[-1]))
+        _send(self.keys.resolve_types())
 
     async def _send_recorded_writes(self, part: Point, after: int, anchor: Anchor, since: datetime) -> None:
         """A write before the period only provides an earlier value, so it is left out if a later put replaces it."""
@@ -204,7 +266,8 @@ class _Reader:
         last_puts = {
             write.key: write.revision
             async for write in reader.preview(self.keys.may_select, to_milliseconds(since))
-            if not write.flags & DELETED and write.revision <= (part.revision or 0)
+            if not (write.flags & DELETED or self.keys.is_needed_crd(write.key))
+            and write.revision <= (part.revision or 0)
         }
         query = IndexQuery(
             has_key=self.keys.may_select, needs_value=lambda write: write.revision >= last_puts.get(write.key, 0)
@@ -238,6 +301,7 @@ class _Reader:
                 gaps.append(gap)
             untimed += (period for period in list_untimed_periods(catalog, lead_in, part) if period.end > start)
             previous = await self._end_position(part, precedes_gap=part is not parts[-1])
+        self.keys.resolve_types()
         activity = counter.summarize(parts[-1].cluster_key, gaps, untimed)
         _send(replace(activity, note=parts[-1].note))
 
@@ -386,7 +450,7 @@ class _Reader:
             writes.append(write)
         return writes
 
-    def _position(self, point: Point) -> Position:
+    def _position(self, point: Point, target: Target | None = None) -> Position:
         catalog = self.task.query.part_of(self.catalog)
         revisions = [span.last_revision for span in catalog.recording.spans]
         revisions += [manifest.latest_revision for manifest in catalog.manifests]
@@ -396,7 +460,7 @@ class _Reader:
             revision=point.revision or point.base.revision,
             time=point.time,
             highest_revision=max(revisions, default=0),
-            is_time_known=not (point.rewind and self.task.query.target.revision),
+            is_time_known=not (point.rewind and (target or self.task.query.target).revision),
             note=point.note,
             base=point.base.name,
             is_before_window=is_before_window(catalog, point),

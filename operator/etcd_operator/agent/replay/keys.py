@@ -6,6 +6,7 @@ versions continue. The second one reads only the segments with those writes.
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,6 +27,7 @@ from etcd_operator.core.etcd.model import KeyValue
 from etcd_operator.core.history.keys import KeyFilter
 from etcd_operator.core.snapshot.database import CurrentKeys, check_not_compacted, decode_key_value
 from etcd_operator.core.snapshot.merge import DivergedError, fingerprint_of_writes, read_last_revision
+from etcd_operator.core.store.listing import timeline_of_backup
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.segments import Span
 
@@ -65,6 +67,27 @@ async def open_keys(
         yield result
 
 
+@contextlib.asynccontextmanager
+async def advance_keys(
+    listing: SegmentListing,
+    manifest: BackupManifest,
+    earlier: Mapping[bytes, KeyValue],
+    revision: int,
+    target: MergeTarget,
+    keys: KeyFilter,
+    folder: Path,
+    progress: Progress,
+) -> AsyncIterator[Mapping[bytes, KeyValue]]:
+    """Like `open_keys`, from the keys that it has yielded for an earlier revision. A segment must have that one too."""
+    with contextlib.ExitStack() as files:
+        with translate_store_errors("write", str(folder)), contextlib.closing(Spool(folder)) as spool:
+            output = files.enter_context(TemporaryFile(dir=folder))
+            replay = _Replay(keys=keys, target=target, output=output, spool=spool, progress=progress)
+            reader = await SegmentReader.open(listing, timeline_of_backup(manifest), revision - 1)
+            result = await replay.apply(reader, manifest, earlier, revision, None)
+        yield result
+
+
 async def _index(snapshot: BinaryIO, progress: Progress, last_revision: int = 0) -> CurrentKeys:
     progress.begin("Indexing")
     return await asyncio.to_thread(CurrentKeys, snapshot, progress.update, last_revision)
@@ -79,7 +102,7 @@ def read_anchor(snapshot: BinaryIO, key_count: int) -> Anchor:
 class _ReplayedKeys(Mapping[bytes, KeyValue]):
     """Some keys of a base backup with later changes, whose KeyValue messages are appended to a file."""
 
-    def __init__(self, base: CurrentKeys, keys: Iterable[bytes], file: BinaryIO) -> None:
+    def __init__(self, base: Mapping[bytes, KeyValue], keys: Iterable[bytes], file: BinaryIO) -> None:
         self._base = base
         self._file = file
         #: The offset and the size of each changed key's message. None for an unchanged key.
@@ -89,7 +112,7 @@ class _ReplayedKeys(Mapping[bytes, KeyValue]):
         self._places.pop(key, None)
 
     def append(self, key: bytes, encoded: bytes) -> None:
-        self._places[key] = self._file.tell(), len(encoded)
+        self._places[key] = self._file.seek(0, os.SEEK_END), len(encoded)
         self._file.write(encoded)
 
     def __len__(self) -> int:
@@ -151,27 +174,43 @@ class _Replay:
         base = await _index(snapshot, self.progress)
         anchor = read_anchor(snapshot, len(base))
         await asyncio.to_thread(self.keys.learn_all, base)
+        return await self.apply(reader, manifest, base, anchor.revision, anchor), manifest
+
+    async def apply(
+        self,
+        reader: SegmentReader,
+        manifest: BackupManifest,
+        base: Mapping[bytes, KeyValue],
+        revision: int,
+        anchor: Anchor | None,
+    ) -> _ReplayedKeys:
+        """`base` is at `revision`. Without an anchor, that revision is read again to check its fingerprint."""
         query = IndexQuery(has_key=self.keys.may_select, needs_value=lambda _: False)
         with explaining_errors(manifest):
             try:
-                return await self._apply(reader, base, anchor, query), manifest
+                return await self._apply(reader, base, revision, anchor, query)
             except StoreError:
                 # Only without an index does the reader replace a segment with another schedule's, or report its damage.
-                return await self._apply(reader, base, anchor, None), manifest
+                return await self._apply(reader, base, revision, anchor, None)
 
     async def _apply(
-        self, reader: SegmentReader, base: CurrentKeys, anchor: Anchor, query: IndexQuery | None
+        self,
+        reader: SegmentReader,
+        base: Mapping[bytes, KeyValue],
+        revision: int,
+        anchor: Anchor | None,
+        query: IndexQuery | None,
     ) -> _ReplayedKeys:
         result = await asyncio.to_thread(_ReplayedKeys, base, filter(self.keys.may_select, base), self.output)
         last_puts: dict[bytes, _LastPut] = {}
-        after, until = anchor.revision, self.target.revision
+        after, until = revision if anchor else revision - 1, self.target.revision
         self.progress.begin("Collecting", until - after)
         batches = reader.read_forward(
-            self._find_writes, after=after, until=until, anchor=anchor, query=query, spool=self.spool
+            self._find_writes, after=after, until=until, anchor=anchor or Anchor(-1, 0), query=query, spool=self.spool
         )
         async with contextlib.aclosing(batches):
             async for batch in batches:
-                _note_writes(batch, result, last_puts)
+                _note_writes(batch, revision, result, last_puts)
                 self.progress.done = batch.revisions[-1] - after
         await self._copy_values(reader, last_puts, result)
         return result
@@ -206,9 +245,11 @@ class _Replay:
             raise DivergedError(min(missing))
 
 
-def _note_writes(batch: Batch[_Write], keys: _ReplayedKeys, last_puts: dict[bytes, _LastPut]) -> None:
+def _note_writes(batch: Batch[_Write], after: int, keys: _ReplayedKeys, last_puts: dict[bytes, _LastPut]) -> None:
     """Move each written key from `keys` to `last_puts`. Raises `DivergedError` unless its versions continue."""
     for key, revision, version in (*batch.items, *map(_Write.of, batch.indexed)):
+        if revision <= after:
+            continue
         if key in keys:
             previous = keys[key].version
             keys.remove(key)

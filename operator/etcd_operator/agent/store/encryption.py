@@ -90,8 +90,11 @@ def mounted_identities(environment: Mapping[str, str]) -> tuple[list[Any], Ident
     if IDENTITY_VARIABLE not in environment:
         return [], None
     settings = json.loads(environment[IDENTITY_VARIABLE])
-    files = (path for path in sorted(Path(settings["folder"]).iterdir()) if path.is_file())
-    identities = list(parse_identities(path.read_bytes() for path in files))
+    if "folder" in settings:
+        files = [path.read_bytes() for path in sorted(Path(settings["folder"]).iterdir()) if path.is_file()]
+    else:  # On the user's computer, a key from a pipe must not reach the disk.
+        files = [key.encode() for key in settings["keys"]]
+    identities = parse_identities(files)
     return identities, IdentitySecret.of(settings["secret"], identities)
 
 

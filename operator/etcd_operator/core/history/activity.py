@@ -1,4 +1,4 @@
-"""Counts the writes of a period, and finds mass deletions. Memory grows with the period, not with the writes."""
+"""Counts the writes of a period, and finds bursts of them. Memory grows with the period, not with the writes."""
 
 import heapq
 import math
@@ -8,22 +8,26 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Final, Literal, NamedTuple
 
-from etcd_operator.core.history.keys import KeyFilter
-from etcd_operator.core.history.protocol import Activity, Counts, Gap, MassDeletion
-from etcd_operator.core.keyspace.layout import COMPACTION_KEY, DEFAULT_KEY_PREFIX, Location, leading_segments, printable
+from etcd_operator.core.history.keys import KeyFilter, is_heartbeat
+from etcd_operator.core.history.protocol import Activity, Burst, Counts, Gap
+from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, Location, leading_segments, printable
 from etcd_operator.core.store.segments import to_milliseconds
 from etcd_operator.core.store.windows import UntimedPeriod
 
 MAX_INTERVALS: Final = 24
 MAX_LISTED: Final = 10
-MAX_MASS_DELETIONS: Final = 3
-MIN_MASS_DELETION_KEYS: Final = 5
+MAX_BURSTS: Final = 3
+MIN_BURST_KEYS: Final = 5
 #: Deletions with a longer pause between them are unrelated. kubectl and controllers send several requests per second.
 _MAX_PAUSE_SECONDS: Final = 5
 _INTERVAL_SECONDS: Final = (1, 5, 15, 30, 60, 120, 300, 600, 1800, 3600, 3 * 3600, 6 * 3600, 12 * 3600)
 _DAY_SECONDS: Final = 24 * 3600
-#: Kubernetes writes these all the time. The last two are the leases of kube-apiserver's endpoint reconcilers.
-_HEARTBEAT_RESOURCES: Final = frozenset({"events", "leases", "masterleases", "peerserverleases"})
+#: A key that was updated this recently does not start or extend a burst, because controllers update some constantly.
+_QUIET_SECONDS: Final = 20
+#: A longer run of updates is a namespace's ordinary activity.
+_MAX_BURST_SECONDS: Final = 120
+#: Mostly controllers update these.
+_GENERATED_RESOURCES: Final = frozenset({"endpoints", "endpointslices", "nodes", "pods", "replicasets"})
 
 
 class CountedWrite(NamedTuple):
@@ -51,12 +55,64 @@ class _Start(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Deletions:
-    """The keys whose deletion began in one second."""
+class _Keys:
+    """The keys whose deletion began in one second, or those of a burst."""
 
     start: _Start
     resources: Counter[str] = field(default_factory=Counter)
     namespaces: Counter[str] = field(default_factory=Counter)
+
+
+@dataclass(slots=True)
+class _Updates:
+    """A run of updates in one namespace. `quiet_count` is the number of its keys that had no recent update before."""
+
+    start: _Start
+    last_second: int
+    quiet_count: int = 0
+    resources_by_key: dict[bytes, str] = field(default_factory=dict)
+
+
+class _BurstFinder:
+    """Finds many objects of a namespace that were updated together, as by `kubectl apply`."""
+
+    def __init__(self) -> None:
+        self._updated_at: dict[bytes, int] = {}
+        self._runs: dict[str, _Updates] = {}
+        self._bursts: list[Burst] = []
+
+    def add(self, write: CountedWrite, now: _Start, *, is_counted: bool) -> None:
+        """Take an update. One from before the period shows which keys are updated constantly."""
+        key, (resource, namespace) = write.key, _group_names(write)
+        is_quiet = now.second - self._updated_at.get(key, 0) > _QUIET_SECONDS
+        self._updated_at[key] = now.second
+        if not is_counted or resource in _GENERATED_RESOURCES:
+            return
+        if namespace in self._runs and now.second - self._runs[namespace].last_second > _MAX_PAUSE_SECONDS:
+            self._end_run(namespace)
+        if is_quiet:
+            run = self._runs.setdefault(namespace, _Updates(now, now.second))
+            run.last_second = now.second
+            run.quiet_count += 1
+        if namespace in self._runs:
+            self._runs[namespace].resources_by_key[key] = resource
+
+    def _end_run(self, namespace: str) -> None:
+        run = self._runs.pop(namespace)
+        if run.quiet_count >= MIN_BURST_KEYS and run.last_second - run.start.second <= _MAX_BURST_SECONDS:
+            resources = Counter(run.resources_by_key.values())
+            burst = _join([_Keys(run.start, resources, Counter({namespace: resources.total()}))])
+            self._bursts = _largest([burst, *self._bursts])
+
+    def finish(self) -> list[Burst]:
+        for namespace in list(self._runs):
+            self._end_run(namespace)
+        return self._bursts
+
+
+def _largest(bursts: Iterable[Burst]) -> list[Burst]:
+    largest = heapq.nlargest(MAX_BURSTS, bursts, key=lambda burst: burst.keys)
+    return sorted(largest, key=lambda burst: burst.revision_before)
 
 
 class ActivityCounter:
@@ -73,8 +129,9 @@ class ActivityCounter:
         self._resources: defaultdict[str, Counts] = defaultdict(Counts)
         self._namespaces: defaultdict[str, Counts] = defaultdict(Counts)
         self._heartbeats = 0
+        self._updates = _BurstFinder()
         #: By whether their times are exact, because an estimate must not join a deletion to a recorded one.
-        self._deletions: dict[bool, dict[int, _Deletions]] = {True: {}, False: {}}
+        self._deletions: dict[bool, dict[int, _Keys]] = {True: {}, False: {}}
         #: The objects that have a `deletionTimestamp`. If one was restored with it, Kubernetes would delete it again.
         self._terminating: dict[bytes, _Start] = {}
 
@@ -88,12 +145,14 @@ class ActivityCounter:
 
     def _add(self, write: CountedWrite) -> None:
         is_counted = write.arrived_ms >= self._start_ms and self._keys.selects(write.key)
-        if _is_heartbeat(write) and not (is_counted and self._keys.selection.resources):
+        if is_heartbeat(write.key, write.location) and not (is_counted and self._keys.selection.resources):
             self._heartbeats += is_counted
             return
         now = _Start(write.revision, (write.arrived_ms - 1) // 1000, write.is_time_exact)
         if is_counted:
             self._count(write, now)
+        if write.action == "updated" and write.is_time_exact and not write.is_terminating:
+            self._updates.add(write, now, is_counted=is_counted)
         if write.location and write.is_terminating:
             self._terminating.setdefault(write.key, now)
         else:
@@ -112,7 +171,7 @@ class ActivityCounter:
                 counts.updated += 1
         if write.action == "deleted":
             start = self._find_start(write, now)
-            deletions = self._deletions[start.is_time_exact].setdefault(start.second, _Deletions(start))
+            deletions = self._deletions[start.is_time_exact].setdefault(start.second, _Keys(start))
             deletions.start = min(deletions.start, start)
             deletions.resources[resource] += 1
             deletions.namespaces[namespace] += 1
@@ -127,8 +186,6 @@ class ActivityCounter:
         indexes = range(int(self.start.timestamp()) // step, int(self._end.timestamp()) // step + 1)
         seconds = int((self._end - self.start).total_seconds())
         deletions = (item for part in self._deletions.values() for item in _find_mass_deletions(part, seconds))
-        largest = heapq.nlargest(MAX_MASS_DELETIONS, deletions, key=lambda deletion: deletion.keys)
-        largest.sort(key=lambda deletion: deletion.revision_before)
         return Activity(
             cluster=cluster,
             start=self.start,
@@ -137,7 +194,8 @@ class ActivityCounter:
             intervals={datetime.fromtimestamp(index * step, UTC): self._intervals[index] for index in indexes},
             resources=_busiest(self._resources),
             namespaces=_busiest(self._namespaces),
-            mass_deletions=[_without_time_in(deletion, (*gaps, *untimed)) for deletion in largest],
+            mass_deletions=[_without_time_in(deletion, (*gaps, *untimed)) for deletion in _largest(deletions)],
+            update_bursts=[_without_time_in(burst, (*gaps, *untimed)) for burst in self._updates.finish()],
             gaps=list(gaps),
             heartbeats=self._heartbeats,
             untimed_periods=tuple(untimed),
@@ -148,10 +206,6 @@ def _choose_interval_seconds(period_seconds: float) -> int:
     least = period_seconds / MAX_INTERVALS
     whole_days = math.ceil(least / _DAY_SECONDS) * _DAY_SECONDS
     return next((seconds for seconds in _INTERVAL_SECONDS if seconds >= least), whole_days)
-
-
-def _is_heartbeat(write: CountedWrite) -> bool:
-    return write.location.resource in _HEARTBEAT_RESOURCES if write.location else write.key == COMPACTION_KEY
 
 
 def _group_names(write: CountedWrite) -> tuple[str, str]:
@@ -169,7 +223,7 @@ def _busiest(groups: Mapping[str, Counts]) -> dict[str, Counts]:
     return dict(heapq.nlargest(MAX_LISTED, named, key=lambda group: group[1].total))
 
 
-def _find_mass_deletions(deletions: Mapping[int, _Deletions], period_seconds: int) -> list[MassDeletion]:
+def _find_mass_deletions(deletions: Mapping[int, _Keys], period_seconds: int) -> list[Burst]:
     """Return the runs of seconds with more deletions than usual."""
     threshold = 2 * _median_per_second(deletions, period_seconds)
     runs: list[list[int]] = []
@@ -182,23 +236,23 @@ def _find_mass_deletions(deletions: Mapping[int, _Deletions], period_seconds: in
     joined = (
         _join([deletions[second] for second in range(run[0] - 1, run[-1] + 1) if second in deletions]) for run in runs
     )
-    return [deletion for deletion in joined if deletion.keys >= MIN_MASS_DELETION_KEYS]
+    return [deletion for deletion in joined if deletion.keys >= MIN_BURST_KEYS]
 
 
-def _without_time_in(deletion: MassDeletion, periods: Iterable[Gap | UntimedPeriod]) -> MassDeletion:
+def _without_time_in(deletion: Burst, periods: Iterable[Gap | UntimedPeriod]) -> Burst:
     """The last whole second before a recorded write can be one that cannot be restored."""
     time = deletion.time_before
     is_unusable = time is not None and any(period.start < time < period.end for period in periods)
     return replace(deletion, time_before=None) if is_unusable else deletion
 
 
-def _median_per_second(deletions: Mapping[int, _Deletions], period_seconds: int) -> int:
+def _median_per_second(deletions: Mapping[int, _Keys], period_seconds: int) -> int:
     counts = sorted((item.resources.total() for item in deletions.values()), reverse=True)
     middle = period_seconds // 2 + 1
     return counts[middle] if middle < len(counts) else 0
 
 
-def _join(seconds: Sequence[_Deletions]) -> MassDeletion:
+def _join(seconds: Sequence[_Keys]) -> Burst:
     start = min(item.start for item in seconds)
     resources: Counter[str] = Counter()
     namespaces: Counter[str] = Counter()
@@ -206,7 +260,7 @@ def _join(seconds: Sequence[_Deletions]) -> MassDeletion:
         resources.update(item.resources)
         namespaces.update(item.namespaces)
     del namespaces[""]
-    return MassDeletion(
+    return Burst(
         keys=resources.total(),
         revision_before=start.revision - 1,
         time_before=datetime.fromtimestamp(start.second, UTC) if start.is_time_exact else None,

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import pairwise
+from typing import Final
 
 from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import sentences
@@ -13,6 +14,9 @@ from etcd_operator.core.store.segments import from_milliseconds
 from etcd_operator.core.store.selection import Point, Query, describe_unrecognized, point_at
 from etcd_operator.core.store.timelines import Timeline, Timelines
 from etcd_operator.core.store.windows import Base, Target, UntimedPeriod, describe_revisions, find_untimed_periods
+
+#: Reading this many revisions from the indexes of packs takes about as long as reading a base backup.
+_REVISIONS_PER_BASE: Final = 500_000
 
 
 def find_last_point(catalog: Catalog, query: Query) -> Point | None:
@@ -43,6 +47,15 @@ def _describe_later_writes(catalog: Catalog, head: Timeline, point: Point) -> st
         revisions = describe_revisions(reached + 1, recorded)
         return f"Later writes are missing. Because of a gap, only the next base backup makes {revisions} readable."
     return ""
+
+
+def can_advance(catalog: Catalog, start: Point, end: Point) -> bool:
+    """Whether the segments lead from one point to the other, and are faster to read than a second base backup."""
+    timeline, first, last = timeline_of_backup(start.base), start.revision or 0, end.revision or 0
+    if start.branch or end.branch or timeline != timeline_of_backup(end.base):
+        return False
+    is_near = max(start.base.latest_revision, end.base.revision - _REVISIONS_PER_BASE) <= first <= last
+    return is_near and catalog.recording.reach(timeline, first - 1) >= last
 
 
 def split_period(catalog: Catalog, query: Query, since: datetime, end: Point) -> list[Point]:

@@ -12,11 +12,12 @@ from typing import Any, Final, Literal, get_args
 from pydantic import ConfigDict, TypeAdapter, with_config
 from pydantic.alias_generators import to_camel
 
+from etcd_operator.core.history.write import Difference
 from etcd_operator.core.history.write import Write as Write
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.keyspace.usage import UsageTask
 from etcd_operator.core.store.selection import Query
-from etcd_operator.core.store.windows import UntimedPeriod
+from etcd_operator.core.store.windows import Target, UntimedPeriod
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -26,22 +27,34 @@ class ReadTask:
     Attributes:
         view: Determines the messages, apart from `ProgressUpdate`:
             snapshot: `FileBlock`s, then a `Position`.
-            keys: A `Write` for each selected key, then a `Position`.
+            verify: A `Position` with the number of keys, once the snapshot has been built and read.
+            keys: The resolved `Selection`, a `Write` for each selected key, then a `Position`.
+            differences: The same, with a `Difference` for each key, a `Write` for each kube-system, and both
+                `Position`s.
             writes: The same for a base backup, then a `Write` for each later change, then a `Position`. This
                 sequence repeats after each gap in the segments, from as early as the next base backup allows.
+                The resolved `Selection` is last.
             activity: One `Activity`.
         query: The recovery point. For writes and activity, it is the end of the period.
         since: The start of the period, or None for an hour before its end. Writes begin earlier, at a base backup,
             but one before the period is left out if another put before the period replaces it.
+        until: The second point of the differences. The default is the last one.
+        waits_for_segment: The last point includes the writes up to the start of the command, if they arrive soon.
+        skips_heartbeats: Leases and Events are left out, unless the selection has a type.
+        store_command: If set, the store is read through this command. See `agent.history.remote_store`.
         known_prefixes: Key prefixes that API servers are known to use, each with a final slash.
         shares_node_disk: The temporary files are on a node's disk, whose kubelet evicts pods if it fills up.
         members: If set, the snapshot is from one of these members instead of the store, and ends with a `MemberState`.
     """
 
-    view: Literal["snapshot", "keys", "writes", "activity"]
+    view: Literal["snapshot", "verify", "keys", "differences", "writes", "activity"]
     query: Query = field(default_factory=Query)
     selection: Selection = field(default_factory=Selection)
     since: datetime | None = None
+    until: Target = field(default_factory=Target)
+    waits_for_segment: bool = False
+    skips_heartbeats: bool = False
+    store_command: tuple[str, ...] = ()
     known_prefixes: tuple[str, ...] = ()
     shares_node_disk: bool = False
     members: UsageTask | None = None
@@ -81,6 +94,7 @@ class MemberState(_Message):
 
 
 with_config(_Message.__pydantic_config__)(Write)
+with_config(_Message.__pydantic_config__)(Difference)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -159,13 +173,13 @@ class Gap(_Message):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class MassDeletion(_Message):
-    """Many deletions in quick succession.
+class Burst(_Message):
+    """Many deletions or updates in quick succession.
 
     Attributes:
-        revision_before: The last revision before any of the objects was marked for deletion.
+        revision_before: The last revision before any of the objects was updated, or marked for deletion.
         time_before: The last whole second before that, or None if the recorder was catching up.
-        resources, namespaces: The numbers of deleted keys by name, largest first.
+        resources, namespaces: The numbers of keys by name, largest first.
     """
 
     keys: int
@@ -195,14 +209,15 @@ class Activity(_Message):
     intervals: dict[datetime, Counts]
     resources: dict[str, Counts]
     namespaces: dict[str, Counts]
-    mass_deletions: list[MassDeletion]
+    mass_deletions: list[Burst]
+    update_bursts: list[Burst]
     gaps: list[Gap]
     heartbeats: int
     untimed_periods: tuple[UntimedPeriod, ...] = ()
     note: str = ""
 
 
-Message = ProgressUpdate | FileBlock | MemberState | Write | Position | Activity
+Message = ProgressUpdate | FileBlock | MemberState | Selection | Write | Difference | Position | Activity
 _ADAPTERS: Final[dict[str, TypeAdapter[Any]]] = {kind.__name__: TypeAdapter(kind) for kind in get_args(Message)}
 
 

@@ -27,3 +27,11 @@ class Write:
     time: datetime | None = None
     is_time_exact: bool = False
     is_base_backup: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Difference:
+    """The last put of a key at two points. None means that the key does not exist there."""
+
+    before: Write | None
+    after: Write | None

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from etcd_operator.core.history.protocol import Activity, Counts, MassDeletion
+from etcd_operator.core.history.protocol import Activity, Burst, Counts
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import count_of, list_names
 from kubectl_etcd.model.formats import relative, table
@@ -20,8 +20,8 @@ _STYLES = {"created": "green", "updated": "yellow", "deleted": "red"}
 _HEADERS = tuple(map(str.upper, _STYLES))
 
 
-def activity_view(activity: Activity, undelete_command: str, now: datetime) -> Group:
-    """`undelete_command` lacks the selection and the point. It is "" if no undelete is possible."""
+def activity_view(activity: Activity, undelete_command: str, diff_command: str, now: datetime) -> Group:
+    """The commands lack the selection and the point. The first is "" if no undelete is possible."""
     period = f"from {timestamp(activity.start)} to {timestamp(activity.end)} ({relative(activity.end, now)})"
     parts: list[RenderableType] = [Text(f"Cluster {activity.cluster} {period}", "bold"), _chart(activity)]
     parts += (Text(describe_gap(gap), "magenta") for gap in activity.gaps)
@@ -36,7 +36,10 @@ def activity_view(activity: Activity, undelete_command: str, now: datetime) -> G
     if not activity.resources:
         parts.append(Text("No writes match. Check the spelling of the selection, or pass an earlier --since."))
     for deletion in activity.mass_deletions:
-        parts += ["", _deletion_view(deletion, undelete_command)]
+        parts += ["", _burst_view(deletion, "deleted", _advise_on_undoing(deletion, undelete_command))]
+    for burst in activity.update_bursts:
+        words = filter(None, (diff_command, _select_namespaces(burst), f"--at {burst.revision_before}"))
+        parts += ["", _burst_view(burst, "updated", f"To see what differs since then, run: {' '.join(words)}")]
     return Group(*parts)
 
 
@@ -65,24 +68,28 @@ def _counts_table(title: str, groups: Mapping[str, Counts]) -> RenderableType:
     return table((title, *_HEADERS), rows)
 
 
-def _deletion_view(deletion: MassDeletion, undelete_command: str) -> Group:
-    resources = list_names([f"{count} {name}" for name, count in deletion.resources.items()])
+def _burst_view(burst: Burst, verb: str, advice: str) -> Group:
+    resources = list_names([f"{count} {name}" for name, count in burst.resources.items()])
     namespaces = (
-        f" in namespace {list_names(list(deletion.namespaces), limit=_MAX_NAMESPACES)}" if deletion.namespaces else ""
+        f" in namespace {list_names(list(burst.namespaces), limit=_MAX_NAMESPACES)}" if burst.namespaces else ""
     )
-    time = f", or --at {timestamp(deletion.time_before)}" if deletion.time_before else ""
+    time = f", or --at {timestamp(burst.time_before)}" if burst.time_before else ""
     return Group(
-        Text(f"{deletion.keys} keys were deleted{namespaces}", "bold red"),
+        Text(f"{burst.keys} keys were {verb}{namespaces}", f"bold {_STYLES[verb]}"),
         Text(f"  {resources}"),
-        Text(f"  Just before: --at {deletion.revision_before}{time}"),
-        Text(f"  {_advise_on_undoing(deletion, undelete_command)}"),
+        Text(f"  Just before: --at {burst.revision_before}{time}"),
+        Text(f"  {advice}"),
     )
 
 
-def _advise_on_undoing(deletion: MassDeletion, undelete_command: str) -> str:
-    """A name with a space has the prefix of an API server, which needs a flag of its own."""
-    names = list(deletion.namespaces)
-    if undelete_command and 0 < len(names) <= _MAX_NAMESPACES and not any(" " in name for name in names):
-        flags = shlex.join(f"--kube-namespace={name}" for name in names)
+def _select_namespaces(burst: Burst) -> str:
+    """Return flags, or "". A name with a space has the prefix of an API server, which needs a flag of its own."""
+    names = list(burst.namespaces)
+    is_simple = len(names) <= _MAX_NAMESPACES and not any(" " in name for name in names)
+    return shlex.join(f"--kube-namespace={name}" for name in names) if is_simple else ""
+
+
+def _advise_on_undoing(deletion: Burst, undelete_command: str) -> str:
+    if undelete_command and (flags := _select_namespaces(deletion)):
         return f"To preview an undelete, run: {undelete_command} {flags} --at {deletion.revision_before}"
     return "To undo it, run kubectl etcd undelete with that point and the objects or the prefix, or restore that point."

@@ -1,7 +1,6 @@
 """Turns the writes of some keys into the changes that `kubectl etcd history` lists."""
 
 import difflib
-import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -11,7 +10,9 @@ from typing import Final, Literal
 
 from etcd_operator.core.history.protocol import Gap, Message, Position, Write
 from etcd_operator.core.keyspace.layout import Location, printable
-from kubectl_etcd.model.past.values import Value, hide_secret, mapping, without, without_bookkeeping
+from etcd_operator.core.keyspace.selection import Selection
+from kubectl_etcd.model.past.filters import Filters, find_managers
+from kubectl_etcd.model.past.values import Value, hide_secret, is_same_state, without_bookkeeping
 from kubectl_etcd.model.yaml_output import to_yaml
 
 #: The time that difflib needs can grow with the square of this number.
@@ -45,13 +46,21 @@ class ChangeTracker:
     """Takes the messages of the view `writes`, or the writes of a snapshot file. Memory holds one value per key.
 
     Attributes:
+        has_diffs: Otherwise, a change is only one line.
+        selection: It has the resolved types, after the last message.
         start, end: The first and the last position, or None for a snapshot file.
         seen: The selected keys that existed at some time.
         hidden_count: The number of updates in the period that changed only hidden fields.
-        last_change: The last one that was listed.
+        first_change, last_change: The first and the last one that were listed.
     """
 
-    def __init__(self, *, show_secrets: bool, show_all: bool) -> None:
+    def __init__(
+        self, *, show_secrets: bool, show_all: bool, has_diffs: bool = True, filters: Filters | None = None
+    ) -> None:
+        self.has_diffs = has_diffs
+        self.filters = filters or Filters()
+        self.selection = Selection()
+        self.first_change: Change | None = None
         self.start: Position | None = None
         self.end: Position | None = None
         self.seen: dict[bytes, Location | None] = {}
@@ -70,6 +79,8 @@ class ChangeTracker:
                 yield from self._continue_from_base(message)
             self.start = self.start or message
             self.end = message
+        elif isinstance(message, Selection):
+            self.selection = message
         elif isinstance(message, Write):
             self.seen[message.key] = message.location
             if message.is_base_backup:
@@ -103,11 +114,14 @@ class ChangeTracker:
             self._deleted_uids[write.key] = before.metadata.get("uid")
         if not self._is_in_period(write.time):
             return
-        change = self._describe_deletion(write, before) if write.value is None else self._describe_put(write, before)
+        after = None if write.value is None else Value.of(write)
+        if (before or after) and not self.filters.passes(before, after):
+            return
+        change = self._describe_put(before, after) if after else self._describe_deletion(write, before)
         if change is None:
             self.hidden_count += 1
             return
-        self.last_change = change
+        self.first_change, self.last_change = self.first_change or change, change
         yield change
 
     def _is_in_period(self, time: datetime | None) -> bool:
@@ -119,11 +133,11 @@ class ChangeTracker:
         value = before or Value(write=write, is_object=write.location is not None)
         return Change(write=write, action="Deleted", value=self._hide(value))
 
-    def _describe_put(self, write: Write, before: Value | None) -> Change | None:
-        after = Value.of(write)
-        old, new = before and self._hide(before, after, "before"), self._hide(after, before, "after")
-        if old and not self._show_all and _differ_only_in_status(old, new):
+    def _describe_put(self, before: Value | None, after: Value) -> Change | None:
+        if before and not self._show_all and is_same_state(before, after):
             return None
+        write, managers = after.write, find_managers(before, after, with_status=True)
+        old, new = before and self._hide(before, after, "before"), self._hide(after, before, "after")
         uid = after.metadata.get("uid")
         earlier_uid = before.metadata.get("uid") if before else self._deleted_uids.pop(write.key, None)
         has_new_uid = bool(uid and earlier_uid and uid != earlier_uid)
@@ -132,8 +146,8 @@ class ChangeTracker:
             action="Updated",
             value=new,
             has_new_uid=has_new_uid,
-            manager="" if write.is_base_backup else _find_manager(before, after),
-            diff=_diff(old, new),
+            manager=managers[-1] if managers and not write.is_base_backup else "",
+            diff=diff_lines(old, new) if self.has_diffs else (),
         )
         if before and not has_new_uid:
             return change
@@ -146,30 +160,11 @@ class ChangeTracker:
         return value if self._show_all else without_bookkeeping(value)
 
 
-def _differ_only_in_status(old: Value, new: Value) -> bool:
-    if old.content is None or new.content is None or old.problem or new.problem:
-        return False
-    # In Python, 0 equals False.
-    return len({json.dumps(without(content, "status"), sort_keys=True) for content in (old.content, new.content)}) == 1
-
-
-def _find_manager(before: Value | None, after: Value) -> str:
-    """Return the manager whose entry in `managedFields` is new or has a new time. Other entries only lose fields."""
-    known = set(_manager_entries(before)) if before else set()
-    changed = [entry for entry in _manager_entries(after) if entry not in known]
-    return printable(max(changed)[1].encode()) if changed else ""
-
-
-def _manager_entries(value: Value) -> Iterator[tuple[str, ...]]:
-    entries = value.metadata.get("managedFields")
-    for entry in entries if isinstance(entries, list) else ():
-        yield tuple(str(mapping(entry).get(name, "")) for name in ("time", "manager", "operation", "subresource"))
-
-
-def _diff(old: Value | None, new: Value) -> tuple[str, ...]:
-    if not new.is_readable:
+def diff_lines(old: Value | None, new: Value | None) -> tuple[str, ...]:
+    """Return the lines of a unified diff, which are safe to print."""
+    if new and not new.is_readable:
         return ()
-    old_lines, new_lines = _lines(old) if old and old.is_readable else [], _lines(new)
+    old_lines, new_lines = (_lines(value) if value and value.is_readable else [] for value in (old, new))
     # Most changes are small. Without the lines that both ends have in common, even a large CRD can be compared.
     for _ in range(2):
         common = next((index for index, (a, b) in enumerate(zip(old_lines, new_lines, strict=False)) if a != b), None)

@@ -1,22 +1,24 @@
 """Formats the changes of some keys."""
 
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 
-from rich.console import Group
+from rich.console import Group, RenderableType
 from rich.text import Text
 
+from etcd_operator.core.history.keys import NO_MATCH_ADVICE, describe_unmatched
 from etcd_operator.core.history.protocol import Gap, as_document
+from etcd_operator.core.history.write import Write
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import count_of, sentences
 from etcd_operator.core.store.windows import describe_revisions
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.model.formats import relative
+from kubectl_etcd.model.formats import relative, table
 from kubectl_etcd.model.past.changes import Change, ChangeTracker
-from kubectl_etcd.model.past.listing import NO_MATCH_ADVICE
 from kubectl_etcd.model.past.values import SECRETS_NOTE, exact_field
 
-_ACTION_STYLES = {"Created": "bold green", "Updated": "bold yellow", "Deleted": "bold red", "Existing": "bold"}
+ACTION_STYLES = {"Created": "bold green", "Updated": "bold yellow", "Deleted": "bold red", "Existing": "bold"}
 _DIFF_STYLES = {"+": "green", "-": "red"}
 
 
@@ -35,25 +37,51 @@ def entry_view(entry: Change | Gap) -> Group:
     if isinstance(entry, Gap):
         return Group(Text(describe_gap(entry), "magenta"))
     write = entry.write
-    title = Text.assemble((entry.action, _ACTION_STYLES[entry.action]), " ", (entry.value.name, "bold"))
+    title = Text.assemble((entry.action, ACTION_STYLES[entry.action]), " ", (entry.value.name, "bold"))
     if entry.has_new_uid:
         title.append(" with a new UID", "bold")
     facts = [f"revision {write.revision}"]
-    if write.time:
-        facts.insert(0, timestamp(write.time) if write.is_time_exact else f"before {timestamp(write.time)}")
+    if time := _describe_time(write):
+        facts.insert(0, time)
     if entry.manager:
         facts.append(f"field manager {entry.manager}")
     problem = [Text(entry.value.problem, "yellow")] if entry.value.problem and write.value is not None else []
-    diff = (Text(line, _DIFF_STYLES.get(line[:1], "")) for line in entry.diff)
-    return Group(title, Text(", ".join(facts), "dim"), *problem, *diff)
+    return Group(title, Text(", ".join(facts), "dim"), *problem, diff_view(entry.diff))
+
+
+def diff_view(lines: Iterable[str]) -> Group:
+    return Group(*(Text(line, _DIFF_STYLES.get(line[:1], "")) for line in lines))
+
+
+def _describe_time(write: Write) -> str | None:
+    return timestamp(write.time) if write.is_time_exact or not write.time else f"before {timestamp(write.time)}"
+
+
+def change_row(change: Change) -> Sequence[object]:
+    action, value = Text(change.action, ACTION_STYLES[change.action]), change.value
+    manager = change.manager or (None if value.is_readable else "(unreadable)")
+    return _describe_time(change.write), change.write.revision, action, value.scope or None, value.short_name, manager
+
+
+def changes_table(rows: Iterable[Sequence[object]]) -> RenderableType:
+    return table(("TIME", "REVISION", "CHANGE", "NAMESPACE", "NAME", "FIELD MANAGER"), rows)
 
 
 def entry_document(entry: Change | Gap) -> Manifest:
     """Return the document for scripts. Fields can be added, but must not change."""
     if isinstance(entry, Gap):
         return {"type": "Gap", **as_document(entry)}
-    write, value = entry.write, entry.value
+    value = entry.value
     content = None if value.is_incomplete else value.content
+    return {
+        **line_document(entry),
+        "diff": list(entry.diff),
+        **({"object": content} if value.is_object else exact_field("value", value.write.value)),
+    }
+
+
+def line_document(entry: Change) -> Manifest:
+    write = entry.write
     return {
         "type": entry.action,
         **exact_field("key", write.key),
@@ -62,9 +90,7 @@ def entry_document(entry: Change | Gap) -> Manifest:
         "isTimeExact": write.is_time_exact,
         "hasNewUID": entry.has_new_uid,
         "fieldManager": entry.manager,
-        "problem": value.problem,
-        "diff": list(entry.diff),
-        **({"object": content} if value.is_object else exact_field("value", value.write.value)),
+        "problem": entry.value.problem,
     }
 
 
@@ -78,15 +104,19 @@ def describe_result(tracker: ChangeTracker, now: datetime) -> str:
         period, advice = "the revisions that the file has not compacted", ""
     note = tracker.end.note if tracker.end else ""
     if not tracker.seen:
-        raise CommandError(sentences(f"No key matches in {period}", NO_MATCH_ADVICE, advice, note))
+        unmatched = describe_unmatched(tracker.selection, {})
+        raise CommandError(sentences(f"No key matches in {period}", unmatched, NO_MATCH_ADVICE, advice, note))
     last, hidden = tracker.last_change, count_of(tracker.hidden_count, "update")
     lines = [
         sentences(f"{'These are the' if last else 'There are no'} changes in {period}", advice),
         note,
         f"Hidden: {hidden} of only the status or managedFields. Pass --show-all." if tracker.hidden_count else "",
-        SECRETS_NOTE if tracker.has_hidden_secret and last else "",
+        SECRETS_NOTE if tracker.has_hidden_secret and last and tracker.has_diffs else "",
+        "Deletions are not listed, because they have no field manager." if tracker.filters.field_manager else "",
         "This is not an audit log: clients name their own field managers." if last and last.value.is_object else "",
     ]
-    if last and last.action != "Created" and last.write.is_time_exact:
+    if tracker.first_change and not tracker.has_diffs:
+        lines.append("To see what differs since a change, run kubectl etcd diff with --at and the revision before it.")
+    elif last and last.action != "Created" and last.write.is_time_exact:
         lines.append(f"For the value before the last change, use kubectl etcd get with --at {last.write.revision - 1}.")
     return "\n".join(filter(None, lines))

@@ -1,13 +1,13 @@
 """Checks and formats the result of `kubectl etcd get`."""
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Sequence, Set
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 from rich.console import Group
 from rich.text import Text
 
-from etcd_operator.core.history.keys import is_match
+from etcd_operator.core.history.keys import NO_MATCH_ADVICE, describe_unknown_types, describe_unmatched, is_match
 from etcd_operator.core.history.write import Write
 from etcd_operator.core.keyspace.layout import Location, printable
 from etcd_operator.core.keyspace.selection import Selection
@@ -20,14 +20,15 @@ from kubectl_etcd.model.past.values import Value, exact_field
 if TYPE_CHECKING:
     from etcd_operator.core.history.protocol import Position
 
-NO_MATCH_ADVICE = "Check the spelling, and that --prefix has only whole path segments."
 _MAX_VALUE_CHARS = 2000
 
 
+def describe_point(position: "Position", now: datetime) -> str:
+    return f"revision {position.revision}{f', as of {moment(position.time, now)}' if position.is_time_known else ''}"
+
+
 def describe_position(position: "Position", now: datetime) -> str:
-    time = f", as of {moment(position.time, now)}" if position.is_time_known else ""
-    point = f"Cluster {position.cluster} at revision {position.revision}{time}."
-    return sentences(point, position.note)
+    return sentences(f"Cluster {position.cluster} at {describe_point(position, now)}.", position.note)
 
 
 def _check_one_cluster(locations: Set[Location]) -> None:
@@ -62,16 +63,6 @@ def without_foreign_objects(selection: Selection, writes: Sequence[Write]) -> tu
     return kept, note if prefixes else ""
 
 
-def describe_unmatched(selection: Selection, locations: Mapping[bytes, Location | None]) -> str:
-    """Name the parts of the selection that match none of these keys, or return "". They may be misspelled."""
-    located = [(location, key) for key, location in locations.items() if location]
-    references = (*selection.objects, *selection.resources)
-    unmatched = [name for name in references if not any(is_match(name, *item) for item in located)]
-    if namespaces := {location.namespace for location, _ in located} - {""}:
-        unmatched += (f"namespace {name}" for name in selection.namespaces if name not in namespaces)
-    return f"Nothing matches {list_names(unmatched)}." if unmatched else ""
-
-
 def check_matches(selection: Selection, writes: Sequence[Write], left_out: str = "") -> None:
     """Raise `CommandError` if an object is missing, or if a pipe to kubectl would change more than the user meant.
 
@@ -86,14 +77,15 @@ def check_matches(selection: Selection, writes: Sequence[Write], left_out: str =
         if not places:
             raise CommandError(
                 left_out
-                or f"There is no {reference} at this point. Check the spelling, or use kubectl etcd history. "
-                "A custom resource may need its plural."
+                or describe_unknown_types([reference])
+                or f"There is no {reference} at this point. Check the spelling, or use kubectl etcd history."
             )
         if len(places) > 1 and not selection.namespaces:
             namespaces = list_names(sorted({place.namespace for place in places}))
             raise CommandError(f"The namespaces {namespaces} each have {reference}. Choose with --kube-namespace.")
     if not writes:
-        raise CommandError(left_out or f"No key matches at this point. {NO_MATCH_ADVICE}")
+        unmatched = describe_unmatched(selection, {})
+        raise CommandError(left_out or sentences("No key matches at this point.", unmatched, NO_MATCH_ADVICE))
 
 
 def value_document(value: Value) -> Manifest:
@@ -117,9 +109,8 @@ def values_view(values: Iterable[Value]) -> Group:
     for value in values:
         write = value.write
         if value.is_object:
-            namespace = write.location.namespace if write.location else ""
             problem = Text(value.problem, "yellow") if value.problem else ""
-            objects.append((namespace or None, value.short_name, write.revision, problem))
+            objects.append((value.namespace or None, value.short_name, write.revision, problem))
         else:
             keys.append((value.short_name, write.revision, printable(write.value or b"", _MAX_VALUE_CHARS)))
         if value.problem:

@@ -1,34 +1,34 @@
-"""Parses the arguments of `get`, `history` and `undelete`."""
+"""Parses the arguments that select objects."""
 
 from collections.abc import Iterable, Sequence
 
-from etcd_operator.core.keyrestore.resources import DECISIONS, is_resource
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.kube.names import Manifest
 
 
 def split_cluster_name(words: Sequence[str], *, uses_kubernetes: bool) -> tuple[str | None, Sequence[str]]:
-    """Return the name of the EtcdCluster, if the first word is one, and the types and objects."""
-    if not words or "/" in words[0] or (not uses_kubernetes and _is_type(words[0])):
+    """Return the name of the cluster, if the first word is one, and the types and objects."""
+    if not words or "/" in words[0] or not uses_kubernetes:
         return None, words
     return words[0], words[1:]
-
-
-def _is_type(word: str) -> bool:
-    first = word.lower().partition(",")[0]
-    return "." in first or any(is_resource(resource, first) for resource in DECISIONS)
 
 
 def parse_selection(
     words: Sequence[str], namespaces: Sequence[str], resources: Sequence[str], prefix: str | None
 ) -> Selection:
-    """Return the selection, which is empty without arguments. A word is TYPE or TYPE/NAME. Raises `ValueError`."""
+    """Return the selection, which is empty without arguments. Raises `ValueError`.
+
+    Args:
+        words: As for kubectl, these are TYPE[,TYPE]... and any names, or else TYPE/NAME for each object.
+    """
     if not (words or namespaces or resources or prefix):
         return Selection()
     objects = [word for word in words if "/" in word]
     types = [word for word in words if "/" not in word]
-    if len(types) > 1:
+    if objects and len(types) > 1:
         raise ValueError(f"Write an object as {types[0]}/{types[1]}, and separate several types with commas.")
+    if len(types) > 1:
+        objects, types = [f"{resource}/{name}" for resource in types[0].split(",") for name in types[1:]], []
     fields = key_selection(objects, namespaces, [*resources, *types], prefix)
     return Selection(
         prefix=prefix or "",

@@ -1,6 +1,7 @@
 """Decodes the value of a key, and hides the parts that are not to be shown."""
 
 import base64
+import json
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self
@@ -10,10 +11,12 @@ from etcd_operator.core.keyspace.decoding import UndecodableError, decode_object
 from etcd_operator.core.keyspace.layout import DEFAULT_KEY_PREFIX, kubectl_type, name_of, printable
 from etcd_operator.core.keyspace.objects import ENCRYPTION_MAGIC, PROTOBUF_MAGIC
 from etcd_operator.core.kube.names import Manifest
-from etcd_operator.core.problem import list_names
+from etcd_operator.core.problem import list_names, sentences
 
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 SECRETS_NOTE: Final = "The values and annotations of Secrets are hidden. To see them, pass --show-secrets."
+#: Controllers count rollouts in these annotations.
+CONTROLLER_ANNOTATIONS: Final = ("deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation")
 #: As in `kubectl diff`. It is not Base64, so an API server rejects a Secret that has it.
 _MASK: Final = "***"
 #: A value with one of these starts can be a Secret, even if it is damaged and its API server is unknown.
@@ -43,7 +46,7 @@ class Value:
         try:
             decoded = decode_object(write.value)
         except UndecodableError as error:
-            return cls(write=write, is_object=True, problem=str(error))
+            return cls(write=write, is_object=True, problem=sentences(str(error), _advise_on_encryption(write.value)))
         unknown = list_names([printable(path.encode()) for path in decoded.unknown_fields])
         problem = f"Fields that this plugin does not know are omitted: {unknown}." if unknown else ""
         return cls(write=write, is_object=True, content=decoded.content, problem=problem)
@@ -67,8 +70,29 @@ class Value:
         return has_secret_key or (self.content.get("kind") == "Secret" and not is_custom_resource)
 
     @property
+    def may_reveal_secret(self) -> bool:
+        """Whether the stored bytes are a Secret that is not encrypted, or an unreadable value that could be one."""
+        location = self.write.location
+        is_unknown = not self.is_readable and (location is None or location.resource == "secrets")
+        return self.is_secret or (is_unknown and not (self.write.value or b"").startswith(ENCRYPTION_MAGIC))
+
+    @property
     def metadata(self) -> Manifest:
         return mapping(mapping(self.content).get("metadata"))
+
+    @property
+    def namespace(self) -> str:
+        return self.write.location.namespace if self.write.location else ""
+
+    @property
+    def scope(self) -> str:
+        """The namespace, with the API server's prefix if it is unusual."""
+        return f"{self.namespace}{self._under_prefix}".lstrip()
+
+    @property
+    def _under_prefix(self) -> str:
+        location = self.write.location
+        return f" under {printable(location.prefix)}" if location and location.prefix != DEFAULT_KEY_PREFIX else ""
 
     @property
     def short_name(self) -> str:
@@ -82,13 +106,16 @@ class Value:
     @property
     def name(self) -> str:
         """The `short_name` with the namespace, and with the API server's prefix if it is unusual."""
-        prefix, _, namespace, *_ = self.write.location or (DEFAULT_KEY_PREFIX, "", "")
-        in_namespace = f" in namespace {namespace}" if namespace else ""
-        under_prefix = f" under {printable(prefix)}" if prefix != DEFAULT_KEY_PREFIX else ""
-        return f"{self.short_name}{in_namespace}{under_prefix}"
+        in_namespace = f" in namespace {self.namespace}" if self.namespace else ""
+        return f"{self.short_name}{in_namespace}{self._under_prefix}"
 
     def with_metadata(self, metadata: Manifest) -> Self:
         return replace(self, content={**self.content, "metadata": metadata}) if self.content and self.metadata else self
+
+
+def _advise_on_encryption(value: bytes) -> str:
+    is_local = value.startswith(ENCRYPTION_MAGIC) and not value.startswith(ENCRYPTION_MAGIC + b"kms:")
+    return "Pass --encryption-config with a file that has this key." if is_local else ""
 
 
 def _may_be_secret(value: bytes) -> bool:
@@ -125,6 +152,20 @@ def without_bookkeeping(value: Value) -> Value:
     metadata = without(value.metadata, "managedFields", "resourceVersion", "annotations")
     annotations = without(mapping(value.metadata.get("annotations")), LAST_APPLIED)
     return value.with_metadata({**metadata, "annotations": annotations} if annotations else metadata)
+
+
+def is_same_state(first: Value, second: Value) -> bool:
+    """Whether at most the status, and the metadata that tracks changes, differ."""
+    if first.content is None or second.content is None or first.problem or second.problem:
+        return first.write.value == second.write.value and first.is_object
+    return _format_state(first) == _format_state(second)
+
+
+def _format_state(value: Value) -> str:
+    """The result is text, because in Python, 0 equals False."""
+    metadata = without(without_bookkeeping(value).metadata, "generation")
+    metadata["annotations"] = without(mapping(metadata.get("annotations")), *CONTROLLER_ANNOTATIONS)
+    return json.dumps(without(mapping(value.content), "status") | {"metadata": metadata}, sort_keys=True)
 
 
 def hide_secret(value: Value, other: Value | None = None, label: str = "") -> Value:

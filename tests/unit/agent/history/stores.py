@@ -16,7 +16,7 @@ from pydantic import TypeAdapter
 
 from etcd_operator.agent.catalog.selection import select_point
 from etcd_operator.agent.continuous.packer import Packer
-from etcd_operator.agent.history import read
+from etcd_operator.agent.history import read, remote_store
 from etcd_operator.agent.store.errors import translate_store_errors
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.helper.protocol import TASK_VARIABLE
@@ -26,6 +26,7 @@ from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.store.segments import Segment, from_milliseconds
 from etcd_operator.core.store.selection import Query
 from etcd_operator.core.store.timelines import KnownCluster
+from etcd_operator.core.store.windows import Target
 from support.histories import History, arrival_ms
 from support.past import SYSTEM_NAMESPACE, stored_object
 from support.stored_backups import save_backup
@@ -141,18 +142,29 @@ class Stored:
         self.store.archived.update(str(path.relative_to(self.root)) for path in self.root.glob(pattern))
 
     async def read(
-        self, view: Any, query: Query | None = None, since: datetime = LONG_AGO, prefix: str = ""
+        self,
+        view: Any,
+        query: Query | None = None,
+        since: datetime = LONG_AGO,
+        prefix: str = "",
+        until: int | None = None,
     ) -> list[Message]:
         """Return what the plugin would receive."""
-        task = ReadTask(view=view, query=query or Query(), since=since, selection=Selection(prefix=prefix))
+        task = ReadTask(
+            view=view,
+            query=query or Query(),
+            since=since,
+            selection=Selection(prefix=prefix),
+            until=Target(revision=until),
+        )
         with (
             patch.dict(os.environ, {TASK_VARIABLE: TypeAdapter(ReadTask).dump_json(task).decode()}),
-            patch.object(read, "open_store", lambda _: self.store),
+            patch.object(remote_store, "open_store", lambda _: self.store),
             contextlib.redirect_stdout(io.StringIO()) as output,
         ):
             await read.main(self.folder)
         messages = [parse_message(line) for line in output.getvalue().encode().splitlines()]
-        return [message for message in messages if message and not isinstance(message, ProgressUpdate)]
+        return [message for message in messages if message and not isinstance(message, ProgressUpdate | Selection)]
 
     async def select_before_deletion(self, name: str) -> dict[str, Any]:
         selection = Selection(objects=(f"configmap/{name}",), namespaces=("shop",))

@@ -10,6 +10,7 @@ import pytest
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.core.history.protocol import Activity, FileBlock, Message, Position, Write
+from etcd_operator.core.history.write import Difference
 from etcd_operator.core.store.segments import Pack, Recording, Segment
 from etcd_operator.core.store.selection import Query
 from etcd_operator.core.store.windows import Target
@@ -143,6 +144,21 @@ class Trial:
             assert sum(counts.total for counts in summary[0].intervals.values()) == count
         return summary is not None
 
+    async def check_differences(self, first: int, second: int | None) -> bool:
+        query = Query(target=Target(revision=first))
+        messages = await unless_refused(self.stored.read("differences", query, until=second))
+        if messages is None:
+            return False
+        start, end = messages[-2:]
+        assert (start.revision, end.revision) == (first, second or end.revision)
+        assert second or end.revision >= self.last_visible_revision() or "Later writes" in end.note
+        old, new = ({key: pair[0] for key, pair in self.true_keys(at.revision).items()} for at in (start, end))
+        differences = [(item.before, item.after) for item in messages if isinstance(item, Difference)]
+        assert {(a or b).key: (a and a.value, b and b.value) for a, b in differences} == {
+            key: (old.get(key), new.get(key)) for key in {*old, *new} if old.get(key) != new.get(key)
+        }
+        return True
+
     async def check_deletion(self, name: str) -> bool:
         result = await unless_refused(self.stored.select_before_deletion(name))
         if result is None:
@@ -166,6 +182,8 @@ class Trial:
             await self.check_point(Query(target=Target(time=time_at(revision))), revision),
             await self.check_history(),
             await self.check_deletion(self.source.choice("abcd")),
+            await self.check_differences(revision, None),
+            await self.check_differences(revision, self.source.randint(4, self.history.revision)),
         ]
 
 

@@ -68,7 +68,7 @@ def test_mass_deletion_stands_out_from_constant_churn() -> None:
 
 
 def test_mass_deletion_has_the_command_that_undoes_it() -> None:
-    view = terminal.render(activity_view(summarize(deletions(10, 20)), "kubectl etcd undelete a", START))
+    view = terminal.render(activity_view(summarize(deletions(10, 20)), "kubectl etcd undelete a", "", START))
     assert "kubectl etcd undelete a --kube-namespace=shop --at 0" in view
 
 
@@ -87,3 +87,14 @@ def test_chart_has_few_intervals_and_every_write(seconds: int) -> None:
     activity = summarize([(offset, "pods/shop/a", OBJECT) for offset in (0, seconds, seconds + 5)], seconds=seconds)
     assert len(activity.intervals) <= MAX_INTERVALS + 1
     assert sum(counts.updated for counts in activity.intervals.values()) == 3
+
+
+def test_burst_of_updates_stands_out_from_the_work_of_controllers() -> None:
+    steady: list[Event] = [(second, f"example.com/widgets/busy/{second % 9}", OBJECT) for second in range(-60, 600)]
+    pods: list[Event] = [(100 + number / 10, f"pods/shop/{number}", OBJECT) for number in range(30)]
+    applied: list[Event] = [(300.5 + number / 4, f"configmaps/shop/{number}", OBJECT) for number in range(12)]
+    activity = summarize([*steady, *pods, *applied])
+    (burst,) = activity.update_bursts
+    assert (burst.keys, burst.namespaces, burst.time_before) == (12, {"shop": 12}, START + timedelta(seconds=300))
+    view = terminal.render(activity_view(activity, "", "kubectl etcd diff a", START))
+    assert f"kubectl etcd diff a --kube-namespace=shop --at {burst.revision_before}" in view

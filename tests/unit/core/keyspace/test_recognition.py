@@ -9,6 +9,7 @@ import pytest
 from etcd_operator.core.history.keys import KeyFilter
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.keyspace.usage import measure_usage
+from etcd_operator.core.snapshot.database import CurrentKeys
 from kubectl_etcd.errors import CommandError
 from support.histories import History
 from support.keyspace import ENCRYPTED, in_protobuf
@@ -66,7 +67,7 @@ def test_get_history_and_usage_find_the_object(
 ) -> None:
     selection = Selection(objects=(f"{kind}/{key.rpartition('/')[2]}",))
     snapshot = database([(key.encode(), value), *neighbors])
-    (found,) = KeyFilter(selection).read_keys(io.BytesIO(snapshot), lambda done, total: None)
+    (found,) = KeyFilter(selection).select(CurrentKeys(io.BytesIO(snapshot)))
     assert found.key == key.encode()
 
     snapshot = database([(key.encode(), value), (key.encode(), None), *neighbors])
@@ -91,7 +92,7 @@ def test_get_history_and_usage_find_the_object(
     ],
 )
 def test_key_of_an_application_is_no_object(key: bytes, value: bytes) -> None:
-    (found,) = KeyFilter(Selection()).read_keys(io.BytesIO(database([(key, value)])), lambda done, total: None)
+    (found,) = KeyFilter(Selection()).select(CurrentKeys(io.BytesIO(database([(key, value)]))))
     assert found.location is None
 
 

@@ -1,0 +1,106 @@
+"""The values of --at and --since."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from dateutil import tz
+
+from etcd_operator.core.store.windows import Target
+from kubectl_etcd.model.times import parse_since, parse_target
+from kubectl_etcd.options import parse_point
+
+NOW = datetime(2026, 1, 31, 14, tzinfo=UTC)
+BERLIN = tz.gettz("Europe/Berlin")
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("15m ago", Target(time=NOW - timedelta(minutes=15))),
+        ("1d2h ago", Target(time=NOW - timedelta(hours=26))),
+        ("2026-01-31T15:00:00+01:00", Target(time=NOW)),
+        ("2026-01-31 14:00:00 UTC", Target(time=NOW)),
+        ("2026-01-31 14:00 UTC", Target(time=NOW)),
+        ("2026-01-31 09:00:00.9 -0500", Target(time=NOW)),
+        ("20260131T140000Z", Target(time=NOW)),
+        ("1234", Target(revision=1234)),
+    ],
+)
+def test_target_is_parsed(text: str, expected: Target) -> None:
+    assert parse_target(text, NOW) == expected
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "15m",
+        " ago",
+        "15 ago",
+        "0",
+        "999999999w ago",
+        "1/2 14:00",
+        "14:00 CET",
+        "25:00",
+        "14.30",
+        "tomorrow 14:00",
+        "yesterday",
+        "latest",
+        "",
+    ],
+)
+def test_ambiguous_target_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="--at"):
+        parse_target(text, NOW)
+
+
+@pytest.mark.parametrize(
+    "time", ["14.30 UTC", "14,30Z", "14:30.45Z", "14-15", "14:30-45", "14:30+01.30", "14:30+01:90", "25:00Z"]
+)
+def test_time_that_would_be_misread_is_rejected(time: str) -> None:
+    with pytest.raises(ValueError, match="--at must be"):
+        parse_target(f"2026-01-31 {time}", NOW)
+
+
+def test_time_before_the_first_year_is_rejected() -> None:
+    with pytest.raises(ValueError, match="--at must be"):
+        parse_target("0001-01-01T00:00+01:00", NOW)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("14:05", "2026-01-31T13:05:00Z"),
+        ("9:05:30", "2026-01-31T08:05:30Z"),
+        ("23:50", "2026-01-30T22:50:00Z"),
+        ("2pm", "2026-01-31T13:00:00Z"),
+        ("13:05 UTC", "2026-01-31T13:05:00Z"),
+        ("today 14:00", "2026-01-31T13:00:00Z"),
+        ("Yesterday 14:00", "2026-01-30T13:00:00Z"),
+        ("yesterday 16:00", "2026-01-30T15:00:00Z"),
+        ("2025-07-01 14:00", "2025-07-01T12:00:00Z"),
+        ("2026-01-31T14:00:00", "2026-01-31T13:00:00Z"),
+        ("20 minutes ago", "2026-01-31T13:40:00Z"),
+        ("1 hour ago", "2026-01-31T13:00:00Z"),
+    ],
+)
+def test_time_without_a_zone_is_local(text: str, expected: str) -> None:
+    assert parse_target(text, NOW, BERLIN).time == datetime.fromisoformat(expected)
+
+
+@pytest.mark.parametrize("text", ["2025-10-26 02:30", "2025-03-30 02:30"])
+def test_time_during_a_change_of_the_clocks_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="clocks changed"):
+        parse_target(text, NOW, BERLIN)
+
+
+@pytest.mark.parametrize(("text", "hours"), [("1w", 168), ("1w2d", 216), ("2 hours", 2), ("2h ago", 2), ("12:00", 3)])
+def test_since_takes_a_duration_or_a_time(text: str, hours: int) -> None:
+    assert parse_since(text, NOW, BERLIN) == NOW - timedelta(hours=hours)
+
+
+def test_local_time_is_printed_as_it_was_understood(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("TZ", "Asia/Tokyo")
+    parse_point("2026-01-31 14:05", "--at")
+    assert "means 2026-01-31 14:05:00 JST, which is 2026-01-31T05:05:00Z" in capsys.readouterr().err
