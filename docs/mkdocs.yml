@@ -48,7 +48,6 @@ nav:
       - reference/compatibility.md
       - reference/sizing.md
       - benchmarks.md
-      - fleet-benchmark.md
   - How-to guides:
       - Common tasks:
           - how-to/production-cluster.md

@@ -1,1 +1,1 @@
-"""`hack/bench fleet`: measures the operator with many simulated clusters. See docs/content/fleet-benchmark.md."""
+"""`hack/bench fleet`: measures the operator with many simulated clusters. See docs/content/benchmarks.md."""

@@ -54,7 +54,7 @@ class Settings:
 
 @dataclass(kw_only=True, slots=True)
 class SizeResult:
-    """The results at one size. docs/content/fleet-benchmark.md defines them."""
+    """The results at one size. docs/content/benchmarks.md explains the main ones."""
 
     clusters: int = 0
     bindings: int = 0
