@@ -109,7 +109,6 @@ nav:
       - troubleshooting/migration.md
       - troubleshooting/unmanaged.md
       - troubleshooting/alerts.md
-      - how-to/support-report.md
   - Concepts:
       - concepts/quorum.md
       - concepts/topology.md

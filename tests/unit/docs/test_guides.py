@@ -37,18 +37,32 @@ REASONS_BY_PAGE: dict[str, Iterable[str]] = {
     "unmanaged.md": UnmanagedReason,
 }
 
+#: The reasons that only report success or progress. They need no entry.
+NORMAL_REASONS_BY_PAGE: dict[str, set[str]] = {
+    "cluster.md": {
+        *("AllHealthy", "Paused", "QuorumHealthy", "Reconciled", "TemplatesCurrent"),
+        *("Bootstrapping", "MembersIncomplete", "PodStarting", "Reconciling", "Starting"),
+        *("Hibernated", "Hibernating", "HibernationPending", "Resuming", "RolloutInProgress", "RolloutPending"),
+    },
+    "backup.md": {"AsExpected", "Saved", "Saving", "TestingRestore", "Verifying"},
+    "schedule.md": {"AsExpected", "CheckingStore", "NoBackupYet", "RecentBackup", "Scheduled"},
+    "restore.md": {"AsExpected", "BackupSelected", "Completed", "Previewing", "Restoring"},
+    "binding.md": {"AgentsStarting", "AsExpected", "Bound", "Checking", "Manual", "WaitingForCutover"},
+    "migration.md": {"AsExpected", "Canceled"},
+    "unmanaged.md": {"AsExpected"},
+}
 
 @pytest.mark.parametrize("page", REASONS_BY_PAGE)
-def test_troubleshooting_page_has_exactly_one_entry_per_reason(page: str) -> None:
+def test_troubleshooting_page_has_exactly_one_entry_per_problem(page: str) -> None:
     text = (CONTENT / "troubleshooting" / page).read_text()
     entries = re.findall(r"^### (.+)$", text, re.MULTILINE)
-    assert sorted(entries) == sorted(REASONS_BY_PAGE[page])
-
+    reasons, normal = set(REASONS_BY_PAGE[page]), NORMAL_REASONS_BY_PAGE[page]
+    assert normal <= reasons
+    assert sorted(entry for entry in entries if entry not in normal) == sorted(reasons - normal)
 
 def test_production_guide_shows_the_sample() -> None:
     page = (CONTENT / "how-to" / "production-cluster.md").read_text()
     assert code_blocks(page, "yaml")[0] == PRODUCTION_SAMPLE.read_text()
-
 
 def test_production_sample_has_the_sizes_of_the_sizing_page() -> None:
     text = PRODUCTION_SAMPLE.read_text()
@@ -58,7 +72,6 @@ def test_production_sample_has_the_sizes_of_the_sizing_page() -> None:
     row = f"| Up to {database} | {spec['options']['quotaBackendBytes']} | {memory} | {spec['storage']['size']} |"
     assert row in (CONTENT / "reference" / "sizing.md").read_text().splitlines()
     assert spec["resources"]["requests"]["memory"] == memory
-
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a node, and need GNU sed and install")
 def test_manual_kubeadm_recovery_matches_binding_configuration(tmp_path: Path) -> None:
