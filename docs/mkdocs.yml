@@ -58,6 +58,7 @@ nav:
           - how-to/recover-disaster.md
           - how-to/test-disaster-recovery.md
           - how-to/upgrade-etcd.md
+          - how-to/migrate.md
       - Install:
           - how-to/install.md
           - how-to/install-plugin.md
@@ -70,9 +71,7 @@ nav:
           - how-to/change-configuration.md
           - how-to/expand-storage.md
           - how-to/replace-member.md
-          - how-to/defragment.md
           - how-to/free-space.md
-          - how-to/pause.md
           - how-to/hibernate.md
           - how-to/delete-cluster.md
       - Access and security:
@@ -96,9 +95,6 @@ nav:
           - how-to/external-etcd.md
           - how-to/separate-events.md
           - how-to/recover-kubeadm.md
-      - Migrate to the operator:
-          - how-to/migrate-stacked.md
-          - how-to/migrate-external.md
   - Troubleshooting:
       - troubleshooting/index.md
       - troubleshooting/cluster.md
@@ -116,7 +112,6 @@ nav:
       - concepts/migration.md
       - concepts/tls.md
       - concepts/status.md
-      - concepts/scheduling.md
   - Reference:
       - reference/glossary.md
       - API:

@@ -1,4 +1,4 @@
-"""Migrates an etcd that was installed like a Helm chart, with the commands of docs/content/how-to/migrate-external.md.
+"""Migrates an etcd that was installed like a Helm chart, with the commands of docs/content/how-to/migrate.md.
 
 The steps share one source and one target, because a retry after a cancellation is part of what they test.
 """

@@ -1,6 +1,6 @@
 """Moves a kubeadm cluster with three stacked control planes to an EtcdCluster.
 
-The commands are those of docs/content/how-to/migrate-stacked.md. The tests use a second cluster (`stacked`), and the
+The commands are those of docs/content/how-to/migrate.md. The tests use a second cluster (`stacked`), and the
 last two depend on the completed migration. With `E2E_KEEP_GUEST=1`, that cluster remains, and the next run reuses it
 if it still runs on its stacked etcd.
 """
