@@ -52,6 +52,7 @@ NORMAL_REASONS_BY_PAGE: dict[str, set[str]] = {
     "unmanaged.md": {"AsExpected"},
 }
 
+
 @pytest.mark.parametrize("page", REASONS_BY_PAGE)
 def test_troubleshooting_page_has_exactly_one_entry_per_problem(page: str) -> None:
     text = (CONTENT / "troubleshooting" / page).read_text()
@@ -60,9 +61,11 @@ def test_troubleshooting_page_has_exactly_one_entry_per_problem(page: str) -> No
     assert normal <= reasons
     assert sorted(entry for entry in entries if entry not in normal) == sorted(reasons - normal)
 
+
 def test_production_guide_shows_the_sample() -> None:
     page = (CONTENT / "how-to" / "production-cluster.md").read_text()
     assert code_blocks(page, "yaml")[0] == PRODUCTION_SAMPLE.read_text()
+
 
 def test_production_sample_has_the_sizes_of_the_sizing_page() -> None:
     text = PRODUCTION_SAMPLE.read_text()
@@ -72,6 +75,7 @@ def test_production_sample_has_the_sizes_of_the_sizing_page() -> None:
     row = f"| Up to {database} | {spec['options']['quotaBackendBytes']} | {memory} | {spec['storage']['size']} |"
     assert row in (CONTENT / "reference" / "sizing.md").read_text().splitlines()
     assert spec["resources"]["requests"]["memory"] == memory
+
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a node, and need GNU sed and install")
 def test_manual_kubeadm_recovery_matches_binding_configuration(tmp_path: Path) -> None:
