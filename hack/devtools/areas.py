@@ -14,7 +14,7 @@ KEYWORDS = {
     "migration": "migration migrate",
     "kubeadm": "kubeadm apiserver",
     "binding": "binding bindings overrides served_data target_objects",
-    "undelete": "undelete key_restore keyrestore keyspace controller_lease",
+    "undelete": "undelete revert key_restore keyrestore keyspace controller_lease",
     "plugin": "plugin",
     "healing": "healing recovery corruption partition slow_members repairs bootstrap_guard datadir",
     "restore": "restore replay import drill relay agent_history",

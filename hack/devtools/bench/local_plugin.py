@@ -41,7 +41,7 @@ def run_plugin(*arguments: str, environment: Mapping[str, str] | None = None) ->
         seconds = time.monotonic() - started
         output.seek(0)
         errors.seek(0)
-        assert plugin.returncode == 0, f"kubectl etcd {arguments[0]} failed: {errors.read()}"
+        assert plugin.returncode == (arguments[0] == "diff"), f"kubectl etcd {arguments[0]} failed: {errors.read()}"
         plugin_mib = peaks.pop(plugin.pid)
         run = Run(
             seconds=round(seconds, 1),

@@ -1,6 +1,8 @@
 """The steps of the demo in which the etcd stores the objects of a real kube-apiserver."""
 
 import base64
+import json
+import os
 import re
 import shlex
 import subprocess
@@ -20,9 +22,9 @@ from devtools.project import SAMPLES
 BINDING = SAMPLES / "apiserverbinding-hosted.yaml"
 HOSTED_KUBECTL = ("kubectl", "--context=hosted")
 PRICES = ("configmap", "prices", "-n", "shop")
-#: The same object, as `kubectl etcd` selects it.
+BANNER = ("configmap", "banner", "-n", "shop")
 IDENTITY_FLAG = f"--identity-secret={KEY_SECRET}"
-STORED_PRICES = ("configmap/prices", "--kube-namespace=shop", IDENTITY_FLAG)
+SHOP_FLAGS = ("--kube-namespace=shop", IDENTITY_FLAG)
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,16 +45,15 @@ class HostedKubectl:
         self.demo.screen.command(shlex.join([*HOSTED_KUBECTL, *arguments]))
         self._show(self.try_run(*arguments), must_fail=must_fail)
 
-    def replace_with(self, *plugin_arguments: str) -> None:
-        """Pipe the output of `kubectl etcd` to `kubectl replace`. Print the pipeline and its output."""
-        plugin, replace = Plugin(self.demo.cluster.kubeconfig, NAMESPACE), ("replace", "-f", "-")
-        commands = (plugin.command(*plugin_arguments), [*HOSTED_KUBECTL, *replace])
-        self.demo.screen.command(" | ".join(map(shlex.join, commands)))
-        result = plugin.try_run(*plugin_arguments)
-        self.demo.screen.output(result.stderr)
-        if result.returncode:
-            raise DemoError(f"kubectl etcd {plugin_arguments[0]} failed. Its output is above.")
-        self._show(self.try_run(*replace, stdin=result.stdout))
+    def run_plugin(self, *arguments: str, exit_code: int = 0) -> None:
+        """Run `kubectl etcd` with a kubeconfig that also has the context `hosted`. Print the command and its output."""
+        with _connect(self.demo, self.server) as guest:
+            plugin = Plugin(f"{self.demo.cluster.kubeconfig}{os.pathsep}{guest.kubeconfig}", NAMESPACE)
+            self.demo.screen.command(shlex.join(plugin.command(*arguments)))
+            result = plugin.try_run(*arguments)
+        self.demo.screen.output(result.stdout + result.stderr)
+        if result.returncode != exit_code:
+            raise DemoError(f"kubectl etcd {arguments[0]} failed. Its output is above.")
 
     def _show(self, result: subprocess.CompletedProcess[str], *, must_fail: bool = False) -> None:
         self.demo.screen.output(result.stdout + result.stderr)
@@ -94,37 +95,44 @@ def _wait_until_bound(demo: DemoContext) -> None:
 
 def create_shop(demo: DemoContext, kubectl: HostedKubectl) -> None:
     """Enable continuous backup, and create the objects that the next steps damage."""
-    demo.screen.heading("7. Enable continuous backup, and create a ConfigMap in that API server")
+    demo.screen.heading("7. Enable continuous backup, and create two ConfigMaps in that API server")
     enable_continuous_backup(demo)
     if kubectl.try_run("get", "namespace", "shop").returncode:
         kubectl.run("create", "namespace", "shop")
-    if kubectl.try_run("get", *PRICES).returncode:
-        kubectl.run("create", *PRICES, "--from-literal=book=42 EUR")
-    else:  # An earlier run may have ended after its bad change.
-        kubectl.run("patch", *PRICES, '--patch={"data": {"book": "42 EUR"}}')
+    for config_map, key, value in ((PRICES, "book", "42 EUR"), (BANNER, "text", "Welcome")):
+        if kubectl.try_run("get", *config_map).returncode:
+            kubectl.run("create", *config_map, f"--from-literal={key}={value}")
+        else:  # An earlier run may have ended after its bad change.
+            kubectl.run("patch", *config_map, f"--patch={json.dumps({'data': {key: value}})}")
 
 
 def undo_change(demo: DemoContext, kubectl: HostedKubectl) -> None:
-    """Change the ConfigMap, find the change in the store, and apply the earlier version."""
-    demo.screen.heading("8. Make a bad change, find it, and undo it")
+    """Change the ConfigMaps, find the changes in the store, and revert them."""
+    demo.screen.heading("8. Make two bad changes, and undo them with three commands")
     kubectl.run("patch", *PRICES, '--patch={"data": {"book": "0 EUR"}}')
+    kubectl.run("patch", *BANNER, '--patch={"data": {"text": "Everything is free"}}')
     # A resourceVersion is the etcd revision of the object's last change.
-    revision = int(kubectl.try_run("get", *PRICES, "--output=jsonpath={.metadata.resourceVersion}").stdout)
-    _show_history(demo, revision)
-    kubectl.replace_with("get", demo.etcd, *STORED_PRICES, f"--at={revision - 1}", "--output=yaml")
+    first, last = (
+        int(kubectl.try_run("get", *config_map, "--output=jsonpath={.metadata.resourceVersion}").stdout)
+        for config_map in (PRICES, BANNER)
+    )
+    _show_history(demo, last)
+    selection = (demo.etcd, *SHOP_FLAGS, f"--at={first - 1}")
+    kubectl.run_plugin("diff", *selection, exit_code=1)
+    kubectl.run_plugin("revert", *selection, "--target-context=hosted", "--yes")
     kubectl.run("get", *PRICES, "--output=jsonpath={.data.book}")
 
 
 def _show_history(demo: DemoContext, revision: int) -> None:
-    """Print the history of the ConfigMap once the store has this revision."""
-    plugin, arguments = Plugin(demo.cluster.kubeconfig, NAMESPACE), ("history", demo.etcd, *STORED_PRICES)
+    """Print the history of the namespace once the store has this revision."""
+    plugin, arguments = Plugin(demo.cluster.kubeconfig, NAMESPACE), ("history", demo.etcd, *SHOP_FLAGS)
     demo.screen.command(shlex.join(plugin.command(*arguments)))
     hint = f"Run `kubectl describe -n {NAMESPACE} etcdbackupschedule {demo.etcd}`."
     for _ in demo.poll("the change to reach the store", hint=hint):
         result = plugin.try_run(*arguments)
         if result.returncode and "No key matches" not in result.stderr:
             raise DemoError(f"kubectl etcd history failed: {result.stderr.strip()}")
-        if re.search(rf"\brevision {revision}\b", result.stdout):
+        if re.search(rf" {revision} +Updated", result.stdout):
             demo.screen.output(result.stdout + result.stderr)
             return
 

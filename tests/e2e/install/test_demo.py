@@ -49,8 +49,8 @@ def test_demo_runs_on_an_existing_cluster_and_keeps_its_operator(
             r"All members are healthy.*\bgreeting\n\W*hello\b.*an even number.*the leader.*healthy again.*\bhello\b"
         )
         assert re.search(pattern, result.stdout, re.DOTALL), result.stdout
-        # The history shows the bad change, and the earlier version replaces it.
-        pattern = r"Updated configmap/prices.*-  book: 42 EUR\n\+  book: 0 EUR.*prices replaced\n[^\n]*\n42 EUR"
+        # The history shows the bad change, and the revert undoes it.
+        pattern = r"Updated +shop +configmap/prices.*2 differences.*-  book: 0 EUR\n\+  book: 42 EUR.*shop reverted.*\n42 EUR.*9\."
         assert re.search(pattern, result.stdout, re.DOTALL), result.stdout
         # The namespace of the bound API server is gone, and returns with its contents.
         assert re.search(r"Bound.*shop. not found.*Restored \d+ keys.*\b42 EUR", result.stdout, re.DOTALL), (

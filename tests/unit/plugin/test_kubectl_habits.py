@@ -16,7 +16,7 @@ from kubectl_etcd.store_file import read_store
 from support.past import Past, documents, stored_object
 
 STORE = "s3: {bucket: backups}\n"
-SCHEDULE = f"apiVersion: externaletcd.io/v1alpha1\nkind: EtcdBackupSchedule\nspec:\n  schedule: '@daily'\n  store:\n    {STORE}"
+SCHEDULE = f"kind: EtcdBackupSchedule\nspec:\n  schedule: '@daily'\n  store:\n    {STORE}"
 
 
 @pytest.fixture
@@ -73,7 +73,7 @@ def test_objects_are_selected_as_by_kubectl(past: Past, arguments: str, expected
 
 @pytest.mark.parametrize("arguments", ["certificats", "certificats/a", "sample deployments"])
 def test_unknown_type_is_named(past: Past, arguments: str) -> None:
-    with pytest.raises(CommandError, match="The data has no type (certificats|sample)"):
+    with pytest.raises(CommandError, match=r"The data has no type (certificats|sample)"):
         names(past, arguments)
 
 

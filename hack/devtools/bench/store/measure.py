@@ -20,6 +20,7 @@ from etcd_operator.core.snapshot.database import CurrentKeys
 from etcd_operator.core.store.segments import from_milliseconds
 
 _DEPLOYMENT = ("deployment/web", "--kube-namespace=shop")
+_NAMESPACE = "tenant-7"
 _WEEK_HOURS = 7 * DAY_HOURS
 _CREDENTIALS = {"AWS_ACCESS_KEY_ID": "bench", "AWS_SECRET_ACCESS_KEY": "bench"}
 
@@ -96,6 +97,8 @@ class _Commands:
         return {
             "get": self.get_at_several_times(),
             "history": self.history(hours=2),
+            "namespace": self.list_namespace(),
+            "diff": self.diff_namespace(),
             "summary": self.summary(hours=2),
             "backups": self.backups(),
         }
@@ -131,6 +134,34 @@ class _Commands:
             return [change["revision"] for change in changes] == revisions
 
         return self._read(is_correct, "history", *_DEPLOYMENT, f"--since={_time_of(since)}", "--output=json")
+
+    def list_namespace(self) -> Result:
+        """List an hour of one of 50 namespaces."""
+        since = self._second_before_end(1)
+        events = self._read_namespace_events(since)
+
+        def is_correct(output: str) -> bool:
+            return [int(line.split()[1]) for line in output.splitlines()[1:]] == [kv.mod_revision for kv in events]
+
+        return self._read(is_correct, "history", f"--kube-namespace={_NAMESPACE}", f"--since={_time_of(since)}")
+
+    def diff_namespace(self) -> Result:
+        since = max(self._second_before_end(1), 5)
+        keys = sorted({pair.key.decode() for pair in self._read_namespace_events(since)})
+
+        def is_correct(output: str) -> bool:
+            return [line.split()[2].partition("/")[2] for line in output.splitlines()[1:]] == [
+                key.rpartition("/")[2] for key in keys
+            ]
+
+        return self._read(is_correct, "diff", f"--kube-namespace={_NAMESPACE}", f"--at={_time_of(since)}")
+
+    def _read_namespace_events(self, since: int) -> list[Any]:
+        """Return the KeyValue messages of the writes that are no heartbeats."""
+        workload = self.store.workload
+        events = workload.events(workload.revision_at(since), workload.revision_at(self._end_second))
+        directories = tuple(f"/registry/{resource}/{_NAMESPACE}/".encode() for resource in ("pods", "configmaps"))
+        return [event.kv for event in events if event.kv.key.startswith(directories)]
 
     def summary(self, *, hours: int) -> Result:
         since = self._second_before_end(hours)

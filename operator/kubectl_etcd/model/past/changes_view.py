@@ -54,7 +54,9 @@ def diff_view(lines: Iterable[str]) -> Group:
 
 
 def _describe_time(write: Write) -> str | None:
-    return timestamp(write.time) if write.is_time_exact or not write.time else f"before {timestamp(write.time)}"
+    if write.time is None:
+        return None
+    return timestamp(write.time) if write.is_time_exact else f"before {timestamp(write.time)}"
 
 
 def change_row(change: Change) -> Sequence[object]:

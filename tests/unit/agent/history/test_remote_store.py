@@ -11,9 +11,9 @@ from etcd_operator.agent.history.remote_store import connect_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.interface import READ_CHUNK_BYTES
-from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, STORE_VARIABLE
+from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, PLUGIN_PROTOCOL_FLAG, STORE_VARIABLE
 
-SERVE = (sys.executable, "-m", "etcd_operator.agent", "serve", "--result=/dev/null")
+SERVE = (sys.executable, "-m", "etcd_operator.agent", "serve", "--result=/dev/null", PLUGIN_PROTOCOL_FLAG)
 
 
 async def test_remote_store_answers_like_the_store_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
