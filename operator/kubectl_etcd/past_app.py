@@ -346,6 +346,7 @@ def revert(
     delete_created: Annotated[
         bool, Option("--delete-created", help="Also delete the objects that were created since then.")
     ] = False,
+    until: Annotated[str | None, Option(metavar="POINT", help="Only objects that have not changed since then.")] = None,
     source: SourceFlags,
     target_context: Annotated[
         str | None, Option(metavar="NAME", help="Context of the API server that uses this etcd. Default: --context.")
@@ -365,6 +366,7 @@ def revert(
     It skips objects that a controller owns, and never deletes a Namespace, a CRD or a volume. For objects that were
     deleted, it prints the undelete command.
     """
+    from etcd_operator.core.store.windows import Target
     from kubectl_etcd.commands.revert import revert_objects
     from kubectl_etcd.model.past.revert import Rules
 
@@ -376,9 +378,24 @@ def revert(
     target = replace(ctx.obj, kubeconfig=target_kubeconfig, context=None) if target_kubeconfig else ctx.obj
     target = replace(target, context=target_context or target.context)
     excluded = [reference for listed in exclude or () for reference in listed.split(",")]
-    rules = Rules(excluded=excluded, field_manager=field_manager or "", deletes_created=delete_created)
+    rules = Rules(
+        excluded=excluded,
+        field_manager=field_manager or "",
+        deletes_created=delete_created,
+        has_scope=bool(selection.namespaces) or objects.all_namespaces,
+    )
+    end = parse_point(until, "--until") if until else Target()
     revert_objects(
-        ctx.obj, target, options, selection, filters, rules, show_secrets=show_secrets, dry_run=dry_run, yes=yes
+        ctx.obj,
+        target,
+        options,
+        selection,
+        filters,
+        rules,
+        until=end,
+        show_secrets=show_secrets,
+        dry_run=dry_run,
+        yes=yes,
     )
 
 

@@ -273,7 +273,7 @@ async def test_changes_of_others_and_new_objects_stay_unless_they_are_requested(
     code, output, errors = await plugin(guest, "revert", SHOP, point, "--delete-created", "--dry-run")
     assert (code, await list_states(guest)) == (0, before), errors
     assert "Delete configmap/new" in output
-    assert "widget.example.com/database in namespace shop: it is new, but its deletion may delete" in output
+    assert "widget.example.com/database in namespace shop: it is new, but its deletion would also delete" in output
     assert "persistentvolumeclaim/logs in namespace shop: it is new, but its deletion can destroy data" in output
     assert "kubectl etcd undelete CLUSTER configmap/gone --kube-namespace=shop" in output
     code, _, errors = await plugin(guest, "revert", SHOP, point, "--yes", "--exclude=secret/typo")
@@ -301,8 +301,19 @@ async def test_encrypted_values_need_their_key_or_are_written_out(
 
     monkeypatch.delenv("KUBECTL_ETCD_ENCRYPTION_CONFIG")
     code, output, errors = await plugin(guest, "revert", SHOP, point, "--yes")
-    assert (code, output.count("Pass --encryption-config")) == (1, 3), errors
+    assert (code, output, "Pass --encryption-config" in errors) == (1, "", True), errors
     process = await asyncio.create_subprocess_exec(
         PLUGIN_PATH / "kubectl-etcd", "get", "--local", "secret/b", "-oraw", stdout=asyncio.subprocess.PIPE
     )
     assert (await process.communicate())[0].startswith(b"k8s:enc:aescbc:v1:k:")
+
+
+async def test_revert_needs_a_scope_and_keeps_what_changed_after_its_end(guest: Guest) -> None:
+    point = await break_three(guest)
+    end = (await mark(guest)).replace("--at", "--until")
+    await patch(guest, CONFIG_MAP, "a", {"data": {"mode": "fixed"}})
+    code, _, errors = await plugin(guest, "revert", "configmap/a", point, "--yes")
+    assert (code, "Pass --kube-namespace, or -A" in errors) == (1, True)
+    code, output, errors = await plugin(guest, "revert", SHOP, point, end, "--yes")
+    assert (code, "configmap/a in namespace shop: it has changed since --until" in output) == (0, True), errors
+    assert await list_differences(guest, point) == {("configmap", "a"): "Updated"}

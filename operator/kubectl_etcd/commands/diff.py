@@ -24,7 +24,7 @@ from kubectl_etcd.model.past.differences import (
     summary_row,
     summary_view,
 )
-from kubectl_etcd.model.past.filters import Filters
+from kubectl_etcd.model.past.filters import NO_DELETIONS_NOTE, Filters
 from kubectl_etcd.model.past.listing import describe_point, is_left_out, without_foreign_objects
 from kubectl_etcd.model.past.values import SECRETS_NOTE, Value
 
@@ -73,6 +73,8 @@ class Comparer:
                 elif isinstance(message, Position):
                     self.start, self.end = self.start or message, message
         self._notes.append(without_foreign_objects(self.selection, foreign)[1])
+        if self.filters.field_manager:
+            self._notes.append(NO_DELETIONS_NOTE)
         if hidden_count:
             self._notes.append(f"Not counted: {count_of(hidden_count, 'object')} of which only the status differs.")
 
@@ -98,6 +100,15 @@ class Comparer:
             yield keys.resolve_types()
             yield from differences
 
+    @property
+    def has_one_point(self) -> bool:
+        """Whether the first point is also the latest one in the store, and no segment shows that nothing followed."""
+        if self.start is None or self.end is None or self.until != Target():
+            return False
+        return (self.start.timeline_id, self.start.revision) == (self.end.timeline_id, self.end.revision) and (
+            self.end.time <= self.start.time
+        )
+
     def describe(self) -> str:
         """Name the two points, and what was left out."""
         if self.start is None or self.end is None:
@@ -122,6 +133,8 @@ def show_differences(comparer: Comparer, *, is_full: bool, show_secrets: bool, o
                 terminal.print_document(comparison_document(comparison, lines), output)
             else:
                 print(terminal.render(comparison_view(comparison, comparison.action, lines)), end="\n\n")
+    if comparer.options.data.backup and comparer.has_one_point:
+        raise CommandError("The store has no later data to compare with. Take a backup with kubectl etcd backup.")
     is_summary = not (output or is_full)
     if rows and is_summary:
         print(terminal.render(summary_view(rows)), flush=True)

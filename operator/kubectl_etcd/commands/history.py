@@ -98,6 +98,8 @@ def _print_summary_with_changes(
         for entry in entries
         if isinstance(entry, Change) and not (summary and entry.write.time and entry.write.time > summary.end)
     ]
+    if summary is None:
+        _describe_result(tracker)
     print(terminal.serialize({**(as_document(summary) if summary else {}), "changes": lines}, output))
 
 

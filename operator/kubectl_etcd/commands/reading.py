@@ -103,7 +103,7 @@ def suggest_command(kubectl: Kubectl, options: ReadOptions, name: str) -> str:
     if options.identity_file and is_undelete:
         flags["--identity-secret"] = "SECRET"  # Its pod decrypts the backup.
     elif options.identity_file:
-        flags["--identity-file"] = str(options.identity_file)
+        flags["--identity-file"] = str(options.identity_file) if options.identity_file.is_file() else "FILE"
     words = shlex.join([options.cluster or "--local", *format_flags(flags)])
     if options.cluster is None:
         return "" if is_undelete else f"kubectl etcd {name} {words}"

@@ -9,6 +9,7 @@ from etcd_operator.api.cluster.restore import BOOTSTRAP_REQUEST_ID
 from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.api.restore import EtcdRestore, restore_name_of
+from etcd_operator.core.backup.lineage import cluster_timeline_id
 from etcd_operator.core.backup.protected import ProtectedEtcd
 from etcd_operator.core.kube.conditions import as_json
 from etcd_operator.core.problem import sentences
@@ -49,7 +50,7 @@ def restore_data(
         _start_with(kubectl, cluster, choice, effects, options)
         return
     if choice.data and not choice.source.is_latest and (options.dry_run or not options.yes):
-        effects.append(_count_changes(kubectl, name, data, choice))
+        effects.append(_count_changes(kubectl, ProtectedEtcd.of(cluster), data, choice))
     effects += consequences.of_replacing_data(safety_snapshot=safety_snapshot)
     changes.confirm(kubectl, cluster, [*effects, *controller_warnings(kubectl, cluster)], options)
     spec = {**choice.spec, "safetySnapshot": safety_snapshot, **expiry_fields(expires_after)}
@@ -59,12 +60,12 @@ def restore_data(
     changes.finish(kubectl, EtcdRestore, result, options, verb="created", check=progress.restore_progress)
 
 
-def _count_changes(kubectl: Kubectl, name: str, data: DataOptions, choice: Choice) -> str:
+def _count_changes(kubectl: Kubectl, cluster: ProtectedEtcd, data: DataOptions, choice: Choice) -> str:
     """Compare the point with the latest one in the store. A failure must not prevent the restore."""
     if isinstance(choice.data, EtcdBackup):
         data = replace(data, backup=choice.data.location.stored_name)
     secret = (choice.decryption or {}).get("identityRef", {}).get("name")
-    comparer = Comparer(kubectl, ReadOptions(cluster=name, data=replace(data, identity_secret=secret)))
+    comparer = Comparer(kubectl, ReadOptions(cluster=cluster.metadata.name, data=replace(data, identity_secret=secret)))
     terminal.note("Counting the changes. To skip this, press Ctrl-C once.")
     try:
         changed = describe_restore(comparer.compare())
@@ -72,10 +73,9 @@ def _count_changes(kubectl: Kubectl, name: str, data: DataOptions, choice: Choic
         return f"The changes could not be counted. {error}"
     except KeyboardInterrupt:
         return "The changes were not counted."
-    assert comparer.start is not None
     assert comparer.end is not None
-    if (comparer.start.timeline_id, comparer.start.revision) == (comparer.end.timeline_id, comparer.end.revision):
-        return "The changes could not be counted, because the store has no later data."
+    if comparer.has_one_point or comparer.end.timeline_id != cluster_timeline_id(cluster):
+        return "The changes could not be counted, because the store has no later point of the current data."
     latest = describe_point(comparer.end, datetime.now(UTC))
     return sentences(f"Compared with the latest point in the store, {latest}: {changed}", comparer.end.note)
 

@@ -6,12 +6,14 @@ import sys
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from functools import cache
+from datetime import UTC, datetime
 from typing import Final, NamedTuple, TypeVar
 
+from etcd_operator.core.history.types import ANY_TYPE
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.kube.names import PLUGIN_MANAGER, Manifest
 from etcd_operator.core.problem import count_of, list_names
+from etcd_operator.core.store.windows import Target
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
 from kubectl_etcd.commands.diff import Comparer
@@ -94,8 +96,13 @@ class _Target:
             raise CommandError(_CHANGED)
         return current
 
-    def plan(self, recorded: Comparison, list_claims: Callable[[str], list[Manifest]]) -> _Step | _Skip:
-        """Read the live object, and dry-run its change. The rules apply to both the recorded and the live object."""
+    def plan(self, recorded: Comparison, everything: Sequence[Comparison], *, has_end: bool) -> _Step | _Skip:
+        """Read the live object, and dry-run its change. The rules apply to both the recorded and the live object.
+
+        Args:
+            everything: See `revert.find_dependent`.
+            has_end: The user has passed --until.
+        """
         if obstacle := revert.find_obstacle(recorded, self.rules):
             return _Skip(recorded, obstacle)
         live = self.read(recorded)
@@ -103,10 +110,12 @@ class _Target:
             return _Skip(recorded, "it no longer exists, or the API server does not serve its version.")
         if live.metadata["uid"] != recorded.value.metadata.get("uid"):
             return _Skip(recorded, "it was recreated after the last recorded write.")
+        if has_end and not is_same_state(recorded.value, live):
+            return _Skip(recorded, "it has changed since --until.")
         comparison = Comparison(recorded.before, live)
         if obstacle := revert.find_obstacle(comparison, self.rules):
             return _Skip(comparison, obstacle)
-        if not comparison.before and (obstacle := revert.find_owned_claim(live, list_claims(live.namespace))):
+        if not comparison.before and (obstacle := revert.find_dependent(live, everything)):
             return _Skip(comparison, obstacle)
         result = self.write(comparison.before, live, is_dry_run=True)
         if result and is_same_state(live, result):
@@ -122,6 +131,7 @@ def revert_objects(
     filters: Filters,
     rules: revert.Rules,
     *,
+    until: Target,
     show_secrets: bool,
     dry_run: bool,
     yes: bool,
@@ -133,20 +143,27 @@ def revert_objects(
     subject = f"context {context}" if context else "the API server"
     live_uid = _read_cluster_uid(target_kubectl, subject)
 
-    comparer = Comparer(kubectl, options, selection, filters, waits_for_segment=True)
+    has_end = until != Target()
+    comparer = Comparer(kubectl, options, selection, filters, until=until, waits_for_segment=not has_end)
     comparisons = list(comparer.compare())
+    assert comparer.start is not None
+    assert comparer.end is not None
     prefix = revert.find_prefix(comparer.system_namespaces, live_uid, subject)
+    if not has_end:
+        revert.check_recent(comparer.end.time, comparer.end.revision, datetime.now(UTC))
     own = [item for item in comparisons if revert.location_of(item.value).prefix == prefix]
-    _check_exclusions(rules.excluded, own)
     target = _Target(target_kubectl, replace(rules, named=comparer.selection.objects))
-    steps, skipped = _plan(target, [item for item in own if item.after])
+    revert.check_selection(own, target.rules)
+    everything: list[Comparison] = []
+    if any(not item.before and not revert.find_obstacle(item, target.rules) for item in own):
+        all_objects = Selection(prefix=selection.prefix, resources=(ANY_TYPE,))
+        everything += Comparer(kubectl, options, all_objects, waits_for_segment=has_end).compare()
+    steps, skipped = _plan(own, lambda item: target.plan(item, everything, has_end=has_end))
 
     terminal.note(comparer.describe())
     _show_preview(steps, skipped, show_secrets=show_secrets)
     if len(own) < len(comparisons):
         terminal.note(f"Left out {count_of(len(comparisons) - len(own), 'object')} of other API servers.")
-    assert comparer.start is not None
-    assert comparer.end is not None
     point = f"--at {comparer.start.revision}"
     _advise_on_deleted(kubectl, options, [item for item in own if not item.after], prefix, point)
     terminal.note(_describe_steps(steps, subject))
@@ -155,9 +172,6 @@ def revert_objects(
             terminal.confirm(options.cluster or context or "yes", subject="cluster" if options.cluster else "context")
             _for_each([step.comparison for step in steps], lambda item: target.read_unchanged(item.value))
         _write_all(target, steps, f"{command_without_point(sys.argv[1:])} {point}")
-        terminal.note(f"The state before this revert is at revision {comparer.end.revision}.")
-    if count := sum(obstacle == comparison.problem for comparison, obstacle in skipped):
-        raise CommandError(f"{count_of(count, 'changed object')} could not be read, and so cannot be reverted.")
 
 
 def _describe_steps(steps: Sequence[_Step], subject: str) -> str:
@@ -175,23 +189,11 @@ def _read_cluster_uid(kubectl: Kubectl, subject: str) -> str:
         raise CommandError(f"Cannot check that {subject} belongs to this etcd: {error}") from None
 
 
-def _check_exclusions(excluded: Sequence[str], comparisons: Sequence[Comparison]) -> None:
-    """A misspelled exclusion would revert the object that the user wants to keep."""
-    for reference in excluded if comparisons else ():
-        if not any(revert.is_referenced([reference], item.value) for item in comparisons):
-            raise CommandError(f"--exclude {reference} matches no changed object. Copy a name from kubectl etcd diff.")
-
-
-def _plan(target: _Target, comparisons: Sequence[Comparison]) -> tuple[list[_Step], list[_Skip]]:
-    @cache
-    def list_claims(namespace: str) -> list[Manifest]:
-        scope = f"/namespaces/{namespace}" if namespace else ""
-        return list(target.request("get", f"/api/v1{scope}/persistentvolumeclaims")["items"])
-
-    advice = "Remove the cause, or leave an object as it is with --exclude TYPE/NAME."
-    results = _for_each(
-        sorted(comparisons, key=revert.write_order), lambda item: target.plan(item, list_claims), advice
-    )
+def _plan(
+    comparisons: Sequence[Comparison], plan: Callable[[Comparison], _Step | _Skip]
+) -> tuple[list[_Step], list[_Skip]]:
+    existing = sorted((item for item in comparisons if item.after), key=revert.write_order)
+    results = _for_each(existing, plan, "Remove the cause, or leave an object as it is with --exclude TYPE/NAME.")
     return [item for item in results if isinstance(item, _Step)], [item for item in results if isinstance(item, _Skip)]
 
 

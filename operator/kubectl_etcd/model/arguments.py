@@ -138,7 +138,7 @@ def command_without_point(arguments: Sequence[str]) -> str:
         if argument in ("--from", "--at"):
             next(remaining, None)
         elif argument != "--latest" and not argument.startswith(("--from=", "--at=")):
-            kept.append(argument)
+            kept.append(re.sub(r"/dev/fd/\d+$", "FILE", argument))  # The shell has closed that pipe.
     return shlex.join(["kubectl", "etcd", *kept])
 
 

@@ -11,6 +11,7 @@ import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime
+from functools import partial
 from itertools import count
 from typing import Any, Final
 
@@ -20,7 +21,9 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, is_refusal
 from etcd_operator.agent.store.interface import ReadOnlyStore, Skip
+from etcd_operator.agent.store.segments import scan_files
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, ErrorCode, Failed, parse_result
+from etcd_operator.core.store.segments import schedule_of_folder
 
 #: A listing is in one line.
 _MAX_LINE_BYTES: Final = 64 * 2**20
@@ -41,7 +44,11 @@ async def serve() -> None:
 class _Server:
     def __init__(self, store: ReadOnlyStore) -> None:
         self._calls = {name: getattr(store, name) for name in ("get", "list", "folders", "read_range")}
-        self._generators: dict[str, Any] = {"read": store.read, "scan": store.scan}
+        self._generators: dict[str, Any] = {
+            "read": store.read,
+            "scan": store.scan,
+            "scan_packed": partial(scan_files, store),
+        }
         self._streams: dict[int, AsyncGenerator[Any, None]] = {}
 
     async def answer(self, number: int, method: str, arguments: Sequence[Any]) -> None:
@@ -92,6 +99,9 @@ class RemoteStore:
         return (await errors.read()).decode(errors="replace").strip() or "The connection was lost."
 
     def close(self) -> None:
+        """If kubectl is a wrapper script, only the end of the input stops its child."""
+        assert self._process.stdin is not None
+        self._process.stdin.close()
         with suppress(ProcessLookupError):
             self._process.kill()
 
@@ -120,7 +130,9 @@ class RemoteStore:
         return self._iterate("read", name)
 
     def scan(self, folder: str, skip: Skip | None = None) -> AsyncGenerator[Mapping[str, int], None]:
-        return self._iterate("scan", folder)
+        """The pod skips only the segments that packs have, which each `skip` allows."""
+        schedule = schedule_of_folder(folder)
+        return self._iterate("scan_packed", schedule) if skip and schedule else self._iterate("scan", folder)
 
     async def get(self, name: str) -> bytes | None:
         content: bytes | None = await self._request("get", name)
@@ -152,4 +164,5 @@ async def connect_store(command: Sequence[str]) -> AsyncIterator[ReadOnlyStore]:
         yield store
     finally:
         store.close()
-        await process.wait()
+        with suppress(TimeoutError):
+            await asyncio.wait_for(process.wait(), 5)

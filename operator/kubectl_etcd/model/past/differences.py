@@ -9,6 +9,7 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from etcd_operator.core.history.write import Difference, Write
+from etcd_operator.core.keyspace.layout import printable
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import count_of, list_names
 from kubectl_etcd.model.formats import table
@@ -57,11 +58,19 @@ class Comparison:
         return find_managers(self.before, self.after) if self.after else []
 
     @property
+    def _owners(self) -> list[Manifest]:
+        owners = self.value.metadata.get("ownerReferences")
+        return list(map(mapping, owners)) if isinstance(owners, list) else []
+
+    @property
+    def owner_uids(self) -> list[str]:
+        return [str(owner.get("uid")) for owner in self._owners]
+
+    @property
     def controller(self) -> str:
         """KIND/NAME of the owner that manages the object, or ""."""
-        owners = self.value.metadata.get("ownerReferences")
-        found = (owner for owner in (owners if isinstance(owners, list) else ()) if mapping(owner).get("controller"))
-        return next((repr(f"{owner.get('kind')}/{owner.get('name')}")[1:-1] for owner in found), "")
+        names = (f"{owner.get('kind')}/{owner.get('name')}" for owner in self._owners if owner.get("controller"))
+        return printable(next(names, "").encode())
 
     @property
     def problem(self) -> str:

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from etcd_operator.core.keyspace.layout import printable
 from kubectl_etcd.model.past.values import Value, mapping
 
+NO_DELETIONS_NOTE: Final = "Deletions are not listed, because they have no field manager."
 _REQUIREMENT: Final = re.compile(
     r"\s*(?:!\s*(?P<absent>[\w./-]+)|(?P<label>[\w./-]+)"
     r"(?:\s*(?P<sign>==?|!=)\s*(?P<value>[\w.-]*)|\s+(?P<word>in|notin)\s*\((?P<values>[\w.,\s-]*)\))?)\s*",
@@ -65,10 +66,16 @@ class Filters:
 def find_managers(before: Value | None, after: Value, *, with_status: bool = False) -> list[str]:
     """Return the managers whose entry in `managedFields` is new or has a new time, the latest last.
 
-    Other entries only lose fields.
+    Other entries only lose fields, except that the entry for a change of the scale has no time.
     """
     known = set(_list_entries(before)) if before else set()
-    changed = sorted(entry for entry in _list_entries(after) if entry not in known)
+    replicas = {
+        str(mapping(mapping(value.content if value else None).get("spec")).get("replicas")) for value in (before, after)
+    }
+    is_scaled = len(replicas) > 1
+    changed = sorted(
+        entry for entry in _list_entries(after) if entry not in known or (is_scaled and entry[3] == "scale")
+    )
     names = (manager for _, manager, _, subresource in changed if with_status or subresource != "status")
     return [printable(name.encode()) for name in dict.fromkeys(reversed(list(names)))][::-1]
 

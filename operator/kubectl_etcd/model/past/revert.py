@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import quote
 
@@ -12,6 +13,7 @@ from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, NAMESPACES, VOLUMES
 from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.problem import list_names
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.formats import moment
 from kubectl_etcd.model.past.differences import Comparison
 from kubectl_etcd.model.past.values import CONTROLLER_ANNOTATIONS, Value, mapping, without
 
@@ -27,6 +29,8 @@ _RISKS: Final = {
 }
 #: They are written last, so that their new pods find the reverted ConfigMaps and Secrets.
 _WORKLOADS: Final = ("cronjobs", "daemonsets", "deployments", "jobs", "pods", "replicasets", "statefulsets")
+#: By default, a recorder stores a segment every ten seconds.
+_MAX_LAG: Final = timedelta(minutes=1)
 _CONTROLLER_MANAGER: Final = "kube-controller-manager"
 #: `kubectl rollout restart` sets it in the pod template. Its earlier value would restart the pods again.
 _RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
@@ -39,12 +43,14 @@ class Rules:
     Attributes:
         named, excluded: Resolved references of the form TYPE/NAME. An exclusion can also be a TYPE.
         field_manager: The value of --field-manager, or "".
+        has_scope: The user has passed a namespace or --all-namespaces.
     """
 
     named: Sequence[str] = ()
     excluded: Sequence[str] = ()
     field_manager: str = ""
     deletes_created: bool = False
+    has_scope: bool = True
 
 
 def location_of(value: Value) -> Location:
@@ -93,36 +99,71 @@ def find_obstacle(comparison: Comparison, rules: Rules) -> str:
         return "Kubernetes maintains it."
     if comparison.problem:
         return comparison.problem
+    if comparison.managers == [_CONTROLLER_MANAGER] and not is_named:
+        return "Kubernetes maintains it."
+    others = [name for name in comparison.managers if rules.field_manager not in ("", name)]
+    if others and not is_named:
+        return f"{list_names(others)} changed it too. To undo all of its changes, name it."
     if comparison.before is None:
-        return _find_obstacle_to_deletion(comparison, rules)
+        return _find_obstacle_to_deletion(resource, rules)
     if resource == CRDS:
         return "a CRD is stored in a version that the API server does not accept. Apply its earlier manifest."
-    if is_named:
-        return ""
-    if others := [name for name in comparison.managers if rules.field_manager not in ("", name)]:
-        return f"{list_names(others)} changed it too. To revert all of its changes, name it."
-    return f"{_RISKS[resource]} To revert it anyway, name it." if resource in _RISKS else ""
+    return f"{_RISKS[resource]} To revert it anyway, name it." if resource in _RISKS and not is_named else ""
 
 
-def _find_obstacle_to_deletion(comparison: Comparison, rules: Rules) -> str:
-    resource = location_of(comparison.value).resource
+def _find_obstacle_to_deletion(resource: str, rules: Rules) -> str:
     if resource in _NEVER_DELETED:
         return "it is new, but its deletion can destroy data."
-    if resource == "endpoints" or comparison.managers == [_CONTROLLER_MANAGER]:
+    if resource == "endpoints":
         return "Kubernetes maintains it."
     return "" if rules.deletes_created else "it is new. To delete it, pass --delete-created."
 
 
-def find_owned_claim(value: Value, claims: Iterable[Manifest]) -> str:
-    """Return an obstacle if the garbage collector may delete one of the PVCs after this object, or else ""."""
-    metadata = value.metadata
-    for claim in (item["metadata"] for item in claims):
-        owners = [owner["uid"] for owner in claim.get("ownerReferences", ())]
-        # An operator often creates a StatefulSet, which in turn owns the PVCs.
-        is_later = claim["creationTimestamp"] >= metadata["creationTimestamp"]
-        if metadata["uid"] in owners or (owners and is_later and is_custom(location_of(value).resource)):
-            return f"it is new, but its deletion may delete PersistentVolumeClaim {claim['name']}."
+def find_dependent(owner: Value, comparisons: Sequence[Comparison]) -> str:
+    """Return an obstacle if the garbage collector would delete an older object or a volume with a new one, or "".
+
+    Args:
+        comparisons: Those of all objects. Each dependent of a new object has been created or changed since the point.
+    """
+    doomed, remaining = {owner.metadata["uid"]}, [item for item in comparisons if item.after]
+    while dependents := [item for item in remaining if not doomed.isdisjoint(item.owner_uids)]:
+        for item in dependents:
+            if item.before or location_of(item.value).resource in _NEVER_DELETED:
+                return f"it is new, but its deletion would also delete {item.value.name}."
+        remaining = [item for item in remaining if doomed.isdisjoint(item.owner_uids)]
+        doomed |= {item.value.metadata.get("uid") for item in dependents}
+    for item in remaining if is_custom(location_of(owner).resource) else ():
+        if item.before and not item.value.is_readable and owner.namespace in ("", item.value.namespace):
+            return f"it is new, but it may own {item.value.name}, which cannot be read."
     return ""
+
+
+def check_selection(comparisons: Sequence[Comparison], rules: Rules) -> None:
+    """Raise `CommandError` if a revert would do more than the user meant, or only part of it."""
+    namespaces = sorted({item.value.namespace for item in comparisons} - {""})
+    if namespaces and not rules.has_scope:
+        raise CommandError(
+            f"The changed objects are in {list_names(namespaces)}. Pass --kube-namespace, or -A for all."
+        )
+    for reference in rules.excluded if comparisons else ():
+        if not any(is_referenced([reference], item.value) for item in comparisons):
+            raise CommandError(f"--exclude {reference} matches no changed object. Copy a name from kubectl etcd diff.")
+    unreadable = [item for item in comparisons if item.before and item.after and item.problem]
+    if needed := [item for item in unreadable if find_obstacle(item, rules) == item.problem]:
+        names = list_names([item.value.name for item in needed], limit=3)
+        raise CommandError(
+            f"Nothing was changed, because these changed objects cannot be read: {names}. {needed[0].problem} "
+            "To revert only the others, pass --exclude with the type."
+        )
+
+
+def check_recent(end: datetime, revision: int, now: datetime) -> None:
+    """Raise `CommandError` if the store lacks the latest writes, so that a revert could miss some objects."""
+    if now - end > _MAX_LAG:
+        raise CommandError(
+            f"The latest point in the store is from {moment(end, now)}, so later changes would be missed. Take a "
+            f"backup with kubectl etcd backup. To revert only the changes up to that point, pass --until {revision}."
+        )
 
 
 def path_of(value: Value) -> str:
@@ -146,23 +187,25 @@ def build_replacement(earlier: Value, live: Value) -> Manifest:
     body = deepcopy(without(earlier.content, "status"))
     if "status" in live.content:
         body["status"] = live.content["status"]
+    annotations = mapping(live.metadata.get("annotations"))
+    counters = {name: annotations[name] for name in CONTROLLER_ANNOTATIONS if name in annotations}
     body["metadata"] = without(live.metadata, "managedFields") | {
         "labels": earlier.metadata.get("labels"),
-        "annotations": _keep_live(earlier.metadata, live.metadata, CONTROLLER_ANNOTATIONS),
+        "annotations": without(mapping(earlier.metadata.get("annotations")), *CONTROLLER_ANNOTATIONS) | counters,
     }
     spec, live_spec = mapping(body.get("spec")), mapping(live.content.get("spec"))
     if location_of(live).resource in _WORKLOADS and "template" in spec:
-        template = spec["template"].setdefault("metadata", {})
-        template["annotations"] = _keep_live(template, live_spec["template"].get("metadata", {}), [_RESTARTED_AT])
+        is_only_restarted = _without_restart(spec["template"]) == _without_restart(live_spec["template"])
+        spec["template"] = live_spec["template"] if is_only_restarted else spec["template"]
     if _is_autoscaled(live) and "replicas" in live_spec:
         spec["replicas"] = live_spec["replicas"]
     return body
 
 
-def _keep_live(earlier: Manifest, live: Manifest, names: Sequence[str]) -> Manifest:
-    """Return the annotations of the earlier metadata, except that these are as in the live metadata."""
-    kept = {name: text for name, text in mapping(live.get("annotations")).items() if name in names}
-    return without(mapping(earlier.get("annotations")), *names) | kept
+def _without_restart(template: Manifest) -> Manifest:
+    metadata = without(mapping(template.get("metadata")), "creationTimestamp")
+    annotations = without(mapping(metadata.get("annotations")), _RESTARTED_AT)
+    return template | {"metadata": metadata | {"annotations": annotations}}
 
 
 def _is_autoscaled(live: Value) -> bool:

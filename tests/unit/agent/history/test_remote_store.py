@@ -1,5 +1,6 @@
 """A store that another process serves."""
 
+import asyncio
 import json
 import sys
 from pathlib import Path
@@ -26,6 +27,7 @@ async def test_remote_store_answers_like_the_store_itself(tmp_path: Path, monkey
         assert (await store.get("empty"), await store.get("missing")) == (b"", None)
         assert (await store.list(), list(await store.folders())) == (await folder.list(), ["a.segments"])
         assert [page async for page in store.scan("a.segments")] == [{"one": 3}]
+        assert [page async for page in store.scan("a.segments", lambda _: None)] == [{"one": 3}]
         assert await store.read_range("a.segments/one", 1, 9) == b"\n2"
         with pytest.raises(ObjectNotFoundError):
             await store.read_range("missing", 0, 1)
@@ -46,3 +48,13 @@ async def test_end_of_the_process_names_the_cause(
     async with connect_store(command) as store:
         with pytest.raises(AgentError, match=message):
             await store.get("a")
+
+
+async def test_wrapper_script_ends_with_the_connection(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path)}))
+    result = tmp_path / "result"
+    async with connect_store(("sh", "-c", '"$@"; true', "sh", *SERVE, f"--result={result}")) as store:
+        assert await store.get("missing") is None
+    async with asyncio.timeout(30):
+        while not result.exists():  # noqa: ASYNC110 - another process writes it
+            await asyncio.sleep(0.05)
