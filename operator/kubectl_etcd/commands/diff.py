@@ -15,6 +15,7 @@ from etcd_operator.core.store.windows import Target
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl
 from kubectl_etcd.commands.reading import read_messages
+from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import load_decryption, open_keys
 from kubectl_etcd.model.arguments import NameOutput, ReadOptions
 from kubectl_etcd.model.past.differences import (
