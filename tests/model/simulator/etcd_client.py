@@ -1,8 +1,9 @@
 """A fake `EtcdClient` for the simulated etcd.
 
 Membership checks follow etcd's source (mayAddMember, mayRemoveMember, isLearnerReady in server/etcdserver/server.go,
-ValidateConfigurationChange in api/membership/cluster.go), which is the same in 3.5, 3.6 and 3.7:
+ValidateConfigurationChange in api/membership/cluster.go):
 - MemberAdd requires connections to a quorum of the enlarged cluster. With three voters, all must be connected.
+  Before 3.5.30 and 3.6.11, that applies to any number of voters.
 - A disconnected voter can always be removed. A connected voter can be removed only if enough others are connected.
 - Promotion depends on the learner's last known progress, even if the learner has stopped.
 """
@@ -24,6 +25,7 @@ from etcd_operator.core.etcd.model import (
     MemberReport,
     Page,
 )
+from etcd_operator.core.etcd.version import version_number
 from model.simulator.applied import live_puts
 from model.simulator.auth import require_password, require_read_access, require_root
 from model.simulator.etcd import Etcd, Process
@@ -221,7 +223,10 @@ class ModelClient:
             if not learner and local_membership.started_voters < new_quorum:
                 raise EtcdError(ErrorKind.NOT_ENOUGH_STARTED, "too few voters have started")
             connected = self._connected(process) - process.inactive_peers
-            if self._is_unsettled() or len(connected & local_membership.voters) < new_quorum:
+            number = version_number(process.version)
+            needs_all = number < (3, 5, 30) or (3, 6) <= number < (3, 6, 11)
+            required = len(local_membership.voters) if needs_all else new_quorum
+            if self._is_unsettled() or len(connected & local_membership.voters) < required:
                 raise EtcdError(ErrorKind.UNHEALTHY_CLUSTER, "unhealthy cluster")
         leader = self._leader(process)
         membership = leader.data.membership

@@ -1,4 +1,4 @@
-"""Parses the versions of etcd."""
+"""Parses and compares the versions of etcd."""
 
 import re
 
@@ -17,3 +17,9 @@ def minor_number(version: str) -> tuple[int, int]:
 def version_number(version: str) -> tuple[int, ...]:
     """Return up to three numbers for comparisons, without a suffix such as `-alpha.0`. The text can be anything."""
     return tuple(int(number) for number in re.findall("[0-9]{1,9}", version)[:3])
+
+
+def needs_all_voters_to_add_member(version: str) -> bool:
+    """Whether this etcd adds a member only while it is connected to every voter (mayAddMember in server/etcdserver)."""
+    number = version_number(version)
+    return number < (3, 5, 30) or (3, 6) <= number < (3, 6, 11)

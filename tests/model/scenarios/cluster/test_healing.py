@@ -1,6 +1,7 @@
 """Failed members are replaced and their old data is cleaned up, even if the operator crashes."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from unittest import mock
 
 import pytest
@@ -295,3 +296,15 @@ def test_single_member_with_deleted_claim_keeps_its_data() -> None:
     assert written
     assert all(process.data.entries >= written for process in world.etcd.processes.values())
     world.close()
+
+
+def test_two_of_five_members_are_replaced_on_an_etcd_that_needs_all_voters_for_an_addition() -> None:
+    with closing(World()) as world:
+        world.apply(EtcdClusterSpec.model_validate({**SPEC, "members": 5, "version": "3.6.10"}))
+        world.settle()
+        before = member_ids(world)
+        for name in ("a-1", "a-2"):
+            world.kubernetes.fail_node(node_of(world, name))
+        run_seconds(world, 90)
+        assert world.steady_state_problem() is None
+        assert {name for name, member in member_ids(world).items() if member != before[name]} == {"a-1", "a-2"}

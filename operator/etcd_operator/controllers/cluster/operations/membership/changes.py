@@ -32,7 +32,7 @@ from etcd_operator.controllers.cluster.state.diagnosis import has_exited_without
 from etcd_operator.controllers.cluster.state.members import MemberState, describe_unavailable_node
 from etcd_operator.core.etcd.model import hex_id
 from etcd_operator.core.etcd.options import MULTIPLE_LEARNERS_VERSION
-from etcd_operator.core.etcd.version import minor, minor_number
+from etcd_operator.core.etcd.version import minor, minor_number, needs_all_voters_to_add_member
 from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import Pod
 from etcd_operator.core.percentage import format_percentage
@@ -447,10 +447,12 @@ def lacks_voters_to_add_member(state: ClusterState) -> bool:
     """Whether too few voters are healthy for etcd to add a member, even a learner.
 
     etcd requires 3 healthy voters of 3, or 4 of 5 (isConnectedToQuorumAfterAddingNewMemberSince in
-    server/etcdserver/util.go).
+    server/etcdserver/util.go). Older patches require all of them, and any healthy voter can receive the request.
     """
-    voters = state.membership.voter_count
-    return voters > 1 and len(state.membership.healthy) < (voters + 1) // 2 + 1
+    voters, healthy = state.membership.voter_count, state.membership.healthy
+    if any(member.report and needs_all_voters_to_add_member(member.report.version) for member in healthy):
+        return len(healthy) < voters
+    return voters > 1 and len(healthy) < (voters + 1) // 2 + 1
 
 
 def _describe_learner(state: ClusterState, learner: MemberState) -> str:

@@ -346,6 +346,26 @@ def test_longest_unhealthy_member_is_removed_first() -> None:
     assert [step.member for step in then.steps if isinstance(step, RemoveMember)] == ["a-1"]
 
 
+@pytest.mark.parametrize(
+    ("version", "adds_first"),
+    [("3.5.29", False), ("3.5.30", True), ("3.6.10", False), ("3.6.11", True), ("3.7.0", True)],
+)
+def test_second_lost_member_of_five_waits_only_for_an_addition_that_etcd_accepts(
+    version: str, adds_first: bool
+) -> None:
+    observed = down(observation(members=5, version=version, healing={"replaceAfter": "2m"}), "a-1", "a-2")
+    observed = replace(observed, placements={"a-1": NODE_NOT_READY})
+    observed = with_unhealthy_interval(observed, "a-1", since=NOW - timedelta(minutes=3))
+    left = MemberList(
+        cluster_id=int(make_applied(members=5).cluster_id, 16),
+        members=tuple(item for item in ALL_MEMBERS[:5] if item.name != "a-2"),
+    )
+    answers = {name: replace(item, members=left) if item.members else item for name, item in observed.answers.items()}
+    state = make_state(replace(observed, answers=answers))
+    assert (replace_unhealthy_member(state) is None) is adds_first
+    assert (add_missing_members(state) is not None) is adds_first
+
+
 def test_unhealthy_member_is_replaced_despite_pending_restart() -> None:
     observed = with_spec(observation(members=5), members=7, options={"snapshotCount": 5000})
     observed = with_unhealthy_interval(with_unhealthy_member(observed, "a-3", place=NODE_NOT_READY), "a-3")
