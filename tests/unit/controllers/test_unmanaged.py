@@ -75,6 +75,9 @@ def summary(status: UnmanagedEtcdStatus) -> tuple[str | None, ...]:
             ("Degraded", "AsExpected", "MemberUnreachable"),
         ),
         ({"report": report_with(), "has_namesake": True}, ("Degraded", "AsExpected", "NameConflict")),
+        ({"report": report_with(version="3.7.99")}, ("Ready", "AsExpected", "AsExpected")),
+        ({"report": report_with(version="3.8.0-alpha.0")}, ("Degraded", "AsExpected", "UnsupportedServer")),
+        ({"report": report_with(version="4.0.0")}, ("Degraded", "AsExpected", "UnsupportedServer")),
     ],
 )
 def test_phase_and_conditions(changes: dict[str, Any], expected: tuple[str, ...]) -> None:

@@ -21,6 +21,7 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.controllers.schedule.state.recording import outdated_base, recovery_windows
 from etcd_operator.core.backup.etcd_access import describe_missing
 from etcd_operator.core.backup.reasons import ScheduleReason
+from etcd_operator.core.backup.replay_support import describe_unsupported_replay
 from etcd_operator.core.kube.conditions import ConditionState, conditions
 from etcd_operator.core.problem import Problem, count_of, sentences
 from etcd_operator.core.store.segments import segment_folder
@@ -181,6 +182,8 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
             "recreate this schedule with another spec.clusterRef."
         )
         return Problem(reason=ScheduleReason.CLUSTER_NOT_FOUND, message=message)
+    if observed.schedule.spec.continuous.enabled and (message := describe_unsupported_replay(observed.cluster.version)):
+        return Problem(reason=ScheduleReason.REPLAY_TEST_FAILED, message=message)
     return None
 
 

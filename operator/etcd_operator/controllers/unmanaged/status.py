@@ -8,6 +8,7 @@ from etcd_operator.api.unmanaged import MAX_STATUS_ENTRIES, UnmanagedEtcdStatus,
 from etcd_operator.controllers.unmanaged.resources import monitor_name
 from etcd_operator.controllers.unmanaged.state import Observation, find_new_timeline, known_timelines
 from etcd_operator.core.backup.etcd_access import endpoints_of
+from etcd_operator.core.backup.replay_support import describe_unsupported_replay
 from etcd_operator.core.helper.monitor import FENCE_ALARM, EtcdFacts, MonitorReport, UnmanagedReason
 from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.settings import helper_problems, rejection_advice
@@ -156,6 +157,8 @@ def _find_degradation(observed: Observation, status: UnmanagedEtcdStatus) -> Pro
             "it that pods can reach."
         )
         return Problem(reason=UnmanagedReason.MEMBER_UNREACHABLE, message=message)
+    if message := describe_unsupported_replay(status.version):
+        return Problem(reason=UnmanagedReason.UNSUPPORTED_SERVER, message=message)
     if problems := helper_problems(etcd.spec.helpers, "spec.helpers"):
         return Problem(reason=UnmanagedReason.INVALID_SPEC, message=sentences(*problems, "The template is ignored."))
     if observed.has_namesake:
