@@ -1258,6 +1258,16 @@ spec:
                             x-kubernetes-validations:
                               - message: must be an IP address range in CIDR notation, such as 192.0.2.0/24
                                 rule: isCIDR(self)
+                        trafficDistribution:
+                          description: |-
+                            Prefers endpoints in the client's zone or on its node, as in a Service. Before Kubernetes 1.34, use PreferClose, which is the older name of PreferSameZone.
+
+                            The endpoints are the proxies, which forward to members in all zones. If spec.proxy.enabled is false, they are the members.
+                          type: string
+                          enum:
+                            - PreferSameZone
+                            - PreferSameNode
+                            - PreferClose
                       default:
                         type: ClusterIP
                         ipFamilyPolicy: PreferDualStack

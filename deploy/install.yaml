@@ -5563,6 +5563,18 @@ spec:
                         maximum: 65535
                         minimum: 1
                         type: integer
+                      trafficDistribution:
+                        description: 'Prefers endpoints in the client''s zone or on its node, as in a Service. Before
+                          Kubernetes 1.34, use PreferClose, which is the older name of PreferSameZone.
+
+
+                          The endpoints are the proxies, which forward to members in all zones. If spec.proxy.enabled
+                          is false, they are the members.'
+                        enum:
+                        - PreferSameZone
+                        - PreferSameNode
+                        - PreferClose
+                        type: string
                       type:
                         default: ClusterIP
                         description: 'Type of the Service: ClusterIP, NodePort or LoadBalancer.

@@ -43,3 +43,14 @@ async def test_class_that_another_manager_has_set_is_kept(kube: Kube, namespace:
     live = await kube.apply(service(namespace, **fields))
     assert live["spec"]["loadBalancerClass"] == "service.k8s.aws/nlb"
     assert is_satisfied(service(namespace, **fields), live)
+
+
+async def test_traffic_distribution_is_set_changed_and_removed(kube: Kube, namespace: str) -> None:
+    await kube.create(etcd_cluster(namespace, "a"))
+    for value in ("PreferClose", "PreferSameZone", "PreferSameNode", None):
+        patch = {"spec": {"proxy": {"service": {"trafficDistribution": value}}}}
+        cluster = await kube.patch(ETCDCLUSTERS, namespace, "a", patch)
+        desired = service(namespace, **cluster["spec"]["proxy"]["service"])
+        live = await kube.apply(desired)
+        assert live["spec"].get("trafficDistribution") == value
+        assert is_satisfied(desired, live)

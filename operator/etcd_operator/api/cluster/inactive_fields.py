@@ -6,12 +6,14 @@ from etcd_operator.api.cluster.spec import EtcdClusterSpec
 
 _NO_DEFRAGMENTATION = "spec.defragmentation.enabled is false, or omitted with one member"
 _INACTIVE_FIELD_ADVICE = {_NO_DEFRAGMENTATION: "Set spec.defragmentation.enabled to true, or remove these fields."}
+#: The chart can change the default of the proxy image, so a different image does not show the user's intent.
+#: The traffic distribution also applies without the proxy.
+_NEVER_REPORTED = ("spec.proxy.enabled", "spec.proxy.image", "spec.proxy.service.trafficDistribution")
 
 
 def describe_inactive_fields(spec: EtcdClusterSpec, customized_paths: Sequence[str]) -> Iterator[str]:
     """Describe those of `customized_paths` that have no effect. These are the paths that differ from the defaults."""
-    # The chart can change the default of the proxy image, so a different image does not show the user's intent.
-    customized = [path for path in customized_paths if path not in ("spec.proxy.enabled", "spec.proxy.image")]
+    customized = [path for path in customized_paths if path not in _NEVER_REPORTED]
     for cause, fields in _disabled_features(spec):
         prefixes = tuple(f"spec.{field}." for field in fields)
         if paths := [path for path in customized if f"{path}.".startswith(prefixes)]:

@@ -74,6 +74,7 @@ def test_ineffective_setting_is_reported(spec: dict[str, Any], reason: str, text
         {"tls": TLS_OFF},
         {"storage": {"size": "1Gi"}, "options": {"quotaBackendBytes": "64Mi", "snapshotCount": 395}},
         {"proxy": {"enabled": False, "image": "mirror/haproxy:3"}},
+        {"proxy": {"enabled": False, "service": {"trafficDistribution": "PreferSameZone"}}},
         {"network": {"from": PEERS}},
         etcd_container(envFrom=[{"prefix": "GO", "configMapRef": {"name": "x"}}]),
         etcd_container(envFrom=5),

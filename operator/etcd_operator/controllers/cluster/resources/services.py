@@ -44,6 +44,7 @@ def client_service(applied: AppliedCluster, *, through_proxy: bool = False) -> M
         return None
     name, service = applied.names.name, applied.proxy.service if applied.proxy.enabled else ProxyService()
     ranges = {"loadBalancerSourceRanges": list(service.load_balancer_source_ranges)}
+    distribution = applied.proxy.service.traffic_distribution  # It also applies without the proxy.
     spec = {
         "type": service.type,
         "ipFamilyPolicy": service.ip_family_policy,
@@ -54,6 +55,7 @@ def client_service(applied: AppliedCluster, *, through_proxy: bool = False) -> M
         ],
         **(ranges if service.load_balancer_source_ranges else {}),
         **({"loadBalancerClass": service.load_balancer_class} if service.load_balancer_class else {}),
+        **({"trafficDistribution": distribution} if distribution else {}),
     }
     return owned_object(applied, "Service", applied.names.client_service, service.annotations, spec=spec)
 

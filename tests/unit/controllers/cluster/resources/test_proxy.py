@@ -116,6 +116,14 @@ def test_load_balancer_class_is_applied() -> None:
     assert manifest["spec"].get("loadBalancerClass") == "example.com/internal"
 
 
+@pytest.mark.parametrize("has_proxy", [True, False])
+def test_traffic_distribution_is_applied_with_and_without_the_proxy(has_proxy: bool) -> None:
+    proxy = {"enabled": has_proxy, "service": {"trafficDistribution": "PreferSameZone"}}
+    manifest = client_service(make_applied(proxy=proxy), through_proxy=has_proxy)
+    assert manifest is not None
+    assert manifest["spec"].get("trafficDistribution") == "PreferSameZone"
+
+
 def test_disabled_proxy_has_no_objects() -> None:
     applied = make_applied()
     assert (
