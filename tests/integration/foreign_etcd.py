@@ -2,7 +2,8 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+import socket
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,7 +17,8 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.migration.protocol import Connection
 from etcd_operator.core.pki.issuing import generate_ca
-from integration.etcd_processes import NEWEST_ETCD_VERSION, MemberProcess, etcd_program, issue_test_certificate
+from integration.etcd_processes import NEWEST_ETCD_VERSION, MemberProcess, etcd_program, free_ports, issue_test_certificate
+from integration.server_process import run_server
 
 TOKEN = "foreign"
 PASSWORD = "correct-hörse"
@@ -187,3 +189,19 @@ async def foreign_etcd(
             yield etcd
         finally:
             await etcd.stop()
+
+
+@contextlib.contextmanager
+def grpc_proxy(etcd: ForeignEtcd, *flags: str) -> Iterator[str]:
+    """Yield the URL of an `etcd grpc-proxy` in front of a cluster without TLS."""
+    (port,) = free_ports(1)
+    folder = etcd.folder / f"proxy-{port}"
+    folder.mkdir()
+
+    def is_listening() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    addresses = (f"--endpoints={','.join(etcd.urls)}", f"--listen-addr=127.0.0.1:{port}")
+    with run_server([str(etcd_program(etcd.version)), "grpc-proxy", "start", *addresses, *flags], folder, is_listening):
+        yield f"http://127.0.0.1:{port}"

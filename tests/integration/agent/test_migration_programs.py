@@ -49,7 +49,7 @@ from etcd_operator.core.migration.protocol import (
     encode_task,
 )
 from integration.etcd_processes import OLDEST_SOURCE_VERSION, SOURCE_VERSIONS, free_ports
-from integration.foreign_etcd import PASSWORD, ForeignEtcd, TLSMode, foreign_etcd
+from integration.foreign_etcd import PASSWORD, ForeignEtcd, TLSMode, foreign_etcd, grpc_proxy
 
 FENCE_ID = fence_id("this migration")
 FENCE = fence_alarm(FENCE_ID)
@@ -504,6 +504,16 @@ async def test_check_reports_the_largest_value_and_the_last_compaction(
         await source.send("KV/Compact", rpc.CompactionRequest(revision=200))
         await source.send("KV/Put", rpc.PutRequest(key=b"compact_rev_key", value=b"200"))
         assert await observe() == (2**21 + 2, 200, True)
+
+
+@pytest.mark.parametrize("version", SOURCE_VERSIONS)
+async def test_grpc_proxy_is_named_as_a_wrong_endpoint(tmp_path: Path, client: EtcdClient, version: str) -> None:
+    async with foreign_etcd(tmp_path, version) as source:
+        with grpc_proxy(source) as proxy:
+            for endpoints in ((proxy,), (*source.urls, proxy)):
+                result = await check(CheckTask(source=Connection(endpoints=endpoints)), client)
+                assert reasons(result) == ([CheckReason.WRONG_ENDPOINTS], [])
+                assert f"{proxy} is an etcd grpc-proxy" in result.blockers[0].message
 
 
 @pytest.mark.slow

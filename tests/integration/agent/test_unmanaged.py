@@ -32,7 +32,7 @@ from etcd_operator.core.store.continuous import RecorderTask
 from etcd_operator.core.store.raft_position import RaftPosition
 from etcd_operator.core.store.selection import Query
 from integration.etcd_processes import OLDEST_SOURCE_VERSION, etcd_program, free_ports
-from integration.foreign_etcd import PASSWORD, TOKEN, ForeignEtcd, RawClient, TLSMode, foreign_etcd, run_program
+from integration.foreign_etcd import PASSWORD, TOKEN, ForeignEtcd, RawClient, TLSMode, foreign_etcd, grpc_proxy, run_program
 from integration.server_process import run_server
 from integration.support import until
 from localcluster import versions
@@ -212,6 +212,27 @@ async def test_endpoints_of_two_clusters_are_refused_unless_one_was_only_discove
         facts = (await check_once(replace(monitor_task(first), discovered_endpoints=second.urls))).facts
         assert facts
         assert facts.cluster_id == await first.cluster_id()
+
+
+@pytest.mark.parametrize("version", versions.ETCD_VERSIONS)
+@pytest.mark.parametrize("flags", [(), ("--resolver-prefix=proxies", "--resolver-ttl=60")], ids=["plain", "registered"])
+async def test_grpc_proxy_is_named_instead_of_a_lost_quorum(
+    tmp_path: Path, version: str, flags: tuple[str, ...]
+) -> None:
+    async with foreign_etcd(tmp_path, version) as etcd:
+        with grpc_proxy(etcd, *flags) as proxy:
+            report = await check_once(monitor_task(etcd, proxy))
+            assert (report.reason, f"{proxy} is an etcd grpc-proxy" in report.message) == ("WrongEndpoints", True)
+            facts = (await check_once(monitor_task(etcd, proxy, *etcd.urls))).facts
+            assert facts
+            assert [member.url for member in facts.members] == list(etcd.urls)
+
+
+async def test_lost_quorum_is_reported_beside_a_grpc_proxy(tmp_path: Path) -> None:
+    async with foreign_etcd(tmp_path, size=2) as etcd:
+        with grpc_proxy(etcd) as proxy:
+            await etcd.members[1].stop()
+            assert (await check_once(monitor_task(etcd, proxy, etcd.urls[0]))).reason == "NoQuorum"
 
 
 async def test_old_etcd_is_refused(tmp_path: Path) -> None:

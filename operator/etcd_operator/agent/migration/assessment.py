@@ -72,6 +72,19 @@ def connection_blocker(task: CheckTask, answers: Answers) -> CheckFinding | None
     return version_blocker([report.version for report in reports_of(answers).values()])
 
 
+def is_grpc_proxy(report: MemberReport, members: MemberList) -> bool:
+    """Return whether one URL's responses are from `etcd grpc-proxy`.
+
+    It forwards Status, but lists only proxies, and without a cluster ID (server/proxy/grpcproxy/cluster.go).
+    """
+    return bool(report.cluster_id) and not members.cluster_id
+
+
+def describe_grpc_proxy(url: str, field: str) -> str:
+    """Return the message for a proxy in the spec's `field`."""
+    return f"{url} is an etcd grpc-proxy, which hides the members. List only the members' own addresses in {field}."
+
+
 def version_blocker(versions: Sequence[str]) -> CheckFinding | None:
     """Return the blocker for members that are too old, or in the middle of an upgrade."""
     numbers = [version_number(version) for version in versions]

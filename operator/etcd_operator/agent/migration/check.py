@@ -8,7 +8,7 @@ import contextlib
 import hashlib
 import socket
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -53,6 +53,9 @@ async def check(task: CheckTask, client: EtcdClient) -> CheckResult:
     if blocker := assessment.connection_blocker(task, answers):
         return CheckResult(blockers=(blocker,))
     reports = reports_of(answers)
+    if proxies := await find_grpc_proxies(client, credentials, reports):
+        message = assessment.describe_grpc_proxy(proxies[0], "spec.source.endpoints")
+        return CheckResult(blockers=(CheckFinding(reason=CheckReason.WRONG_ENDPOINTS, message=message),))
     errors: list[EtcdError] = []
     # Try the most advanced voter first, because requests to a lagging member would time out.
     for url in sorted(reports, key=lambda url: (reports[url].is_learner, -reports[url].raft_applied_index)):
@@ -75,6 +78,22 @@ async def read_statuses(client: EtcdClient, credentials: Credentials, urls: Sequ
             return error
 
     return dict(zip(urls, await asyncio.gather(*map(read, urls)), strict=True))
+
+
+async def find_grpc_proxies(
+    client: EtcdClient, credentials: Credentials, reports: Mapping[str, MemberReport]
+) -> list[str]:
+    """Return the URLs that are known to belong to an `etcd grpc-proxy`. This needs no quorum."""
+
+    async def is_proxy(url: str) -> bool:
+        try:
+            members = await client.members(credentials.endpoint(url), linearizable=False)
+        except EtcdError:
+            return False  # A learner rejects the request. Later requests report any other cause.
+        return assessment.is_grpc_proxy(reports[url], members)
+
+    results = await asyncio.gather(*map(is_proxy, reports))
+    return [url for url, result in zip(reports, results, strict=True) if result]
 
 
 async def _wait_for_statuses(client: EtcdClient, credentials: Credentials, urls: Sequence[str]) -> Answers:

@@ -14,8 +14,8 @@ from pydantic import TypeAdapter
 from etcd_operator.agent.common.credentials import Credentials
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import serve_reports
-from etcd_operator.agent.migration.assessment import Answers, advertised_urls, reports_of
-from etcd_operator.agent.migration.check import read_statuses
+from etcd_operator.agent.migration.assessment import Answers, advertised_urls, describe_grpc_proxy, reports_of
+from etcd_operator.agent.migration.check import find_grpc_proxies, read_statuses
 from etcd_operator.agent.monitor import assessment
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.errors import ErrorKind, EtcdError
@@ -51,6 +51,12 @@ async def _check_etcd(task: MonitorTask, client: EtcdClient, credentials: Creden
         return problem
     (cluster_id,) = {report.cluster_id for report in assessment.identifying_reports(answers, task.endpoints).values()}
     reports = {url: report for url, report in reports_of(answers).items() if report.cluster_id == cluster_id}
+    proxies = await find_grpc_proxies(client, credentials, reports)
+    if len(proxies) == len(reports):
+        return assessment.problem(UnmanagedReason.WRONG_ENDPOINTS, describe_grpc_proxy(proxies[0], "spec.endpoints"))
+    # A proxy's Status response is that of a member, whose own URL may not work.
+    answers = {url: answer for url, answer in answers.items() if url not in proxies}
+    reports = {url: report for url, report in reports.items() if url not in proxies}
     errors: list[EtcdError] = []
     # Try the most advanced voter first, because requests to a lagging member would time out.
     for url in sorted(reports, key=lambda url: (reports[url].is_learner, -reports[url].raft_applied_index)):
