@@ -104,6 +104,7 @@ def database(
     free_pages: int = 0,
     key_bucket: bytes = b"key",
     meta: Sequence[tuple[bytes, bytes]] = (),
+    members: Sequence[bytes] = (),
 ) -> bytes:
     """Return a database with one revision for each write, starting at 2. A value of None deletes the key."""
     entries = [
@@ -113,9 +114,11 @@ def database(
         )
         for revision, (key, value) in enumerate(writes, start=2)
     ]
+    member_entries = [(b"%x" % number, member) for number, member in enumerate(members, start=1)]
     buckets = [
         (b"cluster", bytes(16) + _leaf(0, [(b"clusterVersion", version.encode())])),
         (key_bucket, struct.pack("<QQ", KEY_PAGE, 0)),
+        *([(b"members", bytes(16) + _leaf(0, member_entries))] if members else []),
         (b"meta", bytes(16) + _leaf(0, meta)),
     ]
     pages = _padded(_leaf(2, buckets, flags=1)) + _padded(_leaf(KEY_PAGE, entries)) + bytes(free_pages * PAGE_BYTES)

@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 import secrets
-import shlex
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, closing
 from datetime import UTC, datetime
@@ -18,7 +17,9 @@ from etcd_operator.core.backup.revision_bump import revision_bump
 from etcd_operator.core.etcd.fence import is_fence
 from etcd_operator.core.history.protocol import FileBlock, MemberState, Position, ReadTask
 from etcd_operator.core.problem import sentences
-from etcd_operator.core.snapshot.database import read_contents
+from etcd_operator.core.snapshot.bbolt import Database
+from etcd_operator.core.snapshot.database import read_contents, read_settings
+from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster import objects
 from kubectl_etcd.cluster.inventory import read_inventory
@@ -30,6 +31,7 @@ from kubectl_etcd.files import open_database, private_file
 from kubectl_etcd.model.arguments import ReadOptions
 from kubectl_etcd.model.members import corrupt_member_ids, newest_member, with_only_endpoint
 from kubectl_etcd.model.past.listing import describe_position
+from kubectl_etcd.model.restore_commands import ManualRestore, StoredMember, describe_restore, parse_members
 from kubectl_etcd.model.sources import describe_outdated_users
 
 _COPY_BYTES = 2**20
@@ -50,7 +52,7 @@ def save_from_store(kubectl: Kubectl, options: ReadOptions, path: Path) -> None:
     if options.cluster:
         for warning in describe_outdated_users(read_inventory(kubectl), message.base):
             terminal.note(warning)
-    _print_restore_command(path, message.revision, message.highest_revision)
+    _print_restore_command(path, message.revision, message.highest_revision, "the base backup")
 
 
 def save_from_file(source: Path, path: Path, *, allow_missing_checksum: bool) -> None:
@@ -68,13 +70,31 @@ def save_from_file(source: Path, path: Path, *, allow_missing_checksum: bool) ->
     _print_restore_command(path, contents.stored_revision)
 
 
-def _print_restore_command(path: Path, revision: int, highest_revision: int = 0) -> None:
+def _print_restore_command(
+    path: Path, revision: int, highest_revision: int = 0, members_source: str = "the snapshot"
+) -> None:
     """Clients must never see the revision decrease, and the old members must not accept the new ones."""
-    bump = revision_bump(source=revision, highest=highest_revision, now=datetime.now(UTC))
-    restore = ["etcdutl", "snapshot", "restore", str(path), "--data-dir", f"{path.with_suffix('')}.etcd"]
-    flags = ["--bump-revision", str(bump), "--mark-compacted", "--initial-cluster-token", secrets.token_hex(8)]
-    print(f"To restore it without the operator, run:\n  {shlex.join([*restore, *flags])}")
-    print("For several members, also pass each its --name, --initial-cluster and --initial-advertise-peer-urls.")
+    version, members = _read_cluster(path)
+    restore = ManualRestore(
+        path=path,
+        revision_bump=revision_bump(source=revision, highest=highest_revision, now=datetime.now(UTC)),
+        token=secrets.token_hex(8),
+        version=version,
+        members=members,
+        members_source=members_source,
+    )
+    print(describe_restore(restore))
+
+
+def _read_cluster(path: Path) -> tuple[str, list[StoredMember]]:
+    """Return the etcd version and the members. The snapshot of a corrupt member is kept even if they are unreadable."""
+    with path.open("rb") as file:
+        try:
+            entries = next((entries for name, entries in Database(file).buckets() if name == b"members"), ())
+            members = parse_members([entry.value for entry in entries])
+            return read_settings(file).version, members
+        except InvalidSnapshotError:
+            return "", []
 
 
 def save_from_member(kubectl: Kubectl, name: str, path: Path, *, member: str | None) -> None:
