@@ -5564,8 +5564,8 @@ spec:
                         minimum: 1
                         type: integer
                       trafficDistribution:
-                        description: 'Prefers endpoints in the client''s zone or on its node, as in a Service. Before
-                          Kubernetes 1.34, use PreferClose, which is the older name of PreferSameZone.
+                        description: 'Prefers endpoints in the client''s zone or on its node, as in a Service. Kubernetes
+                          before 1.34 accepts only PreferClose, which is the older name of PreferSameZone.
 
 
                           The endpoints are the proxies, which forward to members in all zones. If spec.proxy.enabled

@@ -8,6 +8,7 @@ from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.errors import Invalid
 from etcd_operator.clients.kube.resources import ETCDCLUSTERS
 from etcd_operator.controllers.cluster.resources.services import client_service
+from etcd_operator.core.etcd.version import version_number
 from etcd_operator.core.kube.compare import is_satisfied
 from etcd_operator.core.kube.names import Manifest
 from integration.running_operator import etcd_cluster
@@ -45,9 +46,12 @@ async def test_class_that_another_manager_has_set_is_kept(kube: Kube, namespace:
     assert is_satisfied(service(namespace, **fields), live)
 
 
-async def test_traffic_distribution_is_set_changed_and_removed(kube: Kube, namespace: str) -> None:
+async def test_traffic_distribution_is_set_changed_and_removed(
+    kube: Kube, namespace: str, kubernetes_version: str
+) -> None:
+    newer = ("PreferSameZone", "PreferSameNode") if version_number(kubernetes_version) >= (1, 34) else ()
     await kube.create(etcd_cluster(namespace, "a"))
-    for value in ("PreferClose", "PreferSameZone", "PreferSameNode", None):
+    for value in ("PreferClose", *newer, None):
         patch = {"spec": {"proxy": {"service": {"trafficDistribution": value}}}}
         cluster = await kube.patch(ETCDCLUSTERS, namespace, "a", patch)
         desired = service(namespace, **cluster["spec"]["proxy"]["service"])

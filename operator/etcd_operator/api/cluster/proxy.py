@@ -66,8 +66,8 @@ class ProxyService(ApiModel):
     load_balancer_source_ranges: Annotated[tuple[CIDR, ...], Field(max_length=32, json_schema_extra=SET)] = ()
     """Client IP ranges that the load balancer allows. If empty, all sources are allowed."""
     traffic_distribution: Literal["PreferSameZone", "PreferSameNode", "PreferClose"] | None = None
-    """Prefers endpoints in the client's zone or on its node, as in a Service. Before Kubernetes 1.34, use PreferClose,
-    which is the older name of PreferSameZone.
+    """Prefers endpoints in the client's zone or on its node, as in a Service. Kubernetes before 1.34 accepts only
+    PreferClose, which is the older name of PreferSameZone.
 
     The endpoints are the proxies, which forward to members in all zones. If spec.proxy.enabled is false, they are the
     members.
