@@ -17,7 +17,13 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import Endpoint, hex_id
 from etcd_operator.core.migration.protocol import Connection
 from etcd_operator.core.pki.issuing import generate_ca
-from integration.etcd_processes import NEWEST_ETCD_VERSION, MemberProcess, etcd_program, free_ports, issue_test_certificate
+from integration.etcd_processes import (
+    NEWEST_ETCD_VERSION,
+    MemberProcess,
+    etcd_program,
+    free_ports,
+    issue_test_certificate,
+)
 from integration.server_process import run_server
 
 TOKEN = "foreign"

@@ -1,4 +1,4 @@
-"""The commands that `kubectl etcd snapshot` prints restore one cluster with all of its members."""
+"""The commands that `kubectl etcd snapshot` prints restore one cluster, if they are run as in the guide."""
 
 import contextlib
 import shlex
@@ -8,9 +8,14 @@ from pathlib import Path
 import pytest
 from aetcd import rpc
 
+from devtools.project import ROOT
 from integration.etcd_processes import VERSIONS, etcd_program
 from integration.foreign_etcd import RawClient, foreign_etcd, run_program
 from kubectl_etcd.commands.snapshot import save_from_file
+from support.docs import code_blocks
+
+GUIDE = ROOT / "docs" / "content" / "how-to" / "restore-unmanaged.md"
+PLACEHOLDER = "etcdutl snapshot restore ..."
 
 
 @pytest.mark.merge
@@ -30,12 +35,12 @@ async def test_printed_commands_restore_one_cluster(
         commands = [shlex.split(line) for line in capsys.readouterr().out.splitlines() if line.startswith("  etcdutl ")]
         by_name = {words[words.index("--name") + 1]: words[1:] for words in commands if "--name" in words}
         assert list(by_name) == [member.name for member in etcd.members]
+        (step,) = (block for block in code_blocks(GUIDE.read_text(), "sh") if PLACEHOLDER in block)
         for member in etcd.members:
-            shutil.rmtree(member.folder / "data")
-            shutil.copy(tmp_path / "snapshot.db", member.folder)
-            with contextlib.chdir(member.folder):
-                await run_program(etcd_program(version, "etcdutl"), *by_name[member.name])
-            (member.folder / "snapshot.etcd").rename(member.folder / "data")
+            shutil.copy(tmp_path / "snapshot.db", member.folder / "data")
+            command = shlex.join([str(etcd_program(version, "etcdutl")), *by_name[member.name]])
+            script = step.replace("/var/lib/etcd", str(member.folder / "data")).replace(PLACEHOLDER, command)
+            await run_program(Path("/bin/sh"), "-ec", script)
 
         async with contextlib.aclosing(RawClient()) as etcd.client:
             await etcd.start()

@@ -8,6 +8,7 @@ import base64
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import time
@@ -177,8 +178,7 @@ def test_plain_etcd_is_reinstalled_and_restored(plain: Unmanaged, local: LocalCl
     listing = plain.run(f"kubectl etcd get --prefix /app {LOCAL} {points[second_timeline]}")
     assert set(re.findall(r"/app/\S+", listing)) == {"/app/reinstalled"}
 
-    # The member has etcd's default name and peer URL, so the printed command needs no more flags.
-    _, *arguments = plain.build_snapshot(points[first_timeline])
+    ((_, *arguments),) = plain.build_snapshot(points[first_timeline]).values()
     subprocess.run([etcd_program(NEWEST_ETCD_VERSION, "etcdutl"), *arguments], cwd=plain.folder, check=True)
     pod_folder = local.node(pod["spec"]["nodeName"]).folder / "var/lib/kubelet/pods" / pod["metadata"]["uid"]
     data = pod_folder / "volumes/kubernetes.io~empty-dir/data/etcd"
@@ -329,7 +329,8 @@ def describe_etcd(host: Unmanaged, guest: Guest) -> None:
     """Follow the guide until the UnmanagedEtcd is Ready."""
     host.prepare_namespace()
     issue_certificate(guest)
-    addresses = {f"192.0.2.1{node.number}": node.address for node in guest.local.nodes}
+    urls = host.run(commands(BACKUP_GUIDE, "advertise-client-urls")).split()
+    addresses = {f"https://192.0.2.1{number}:2379": url for number, url in enumerate(urls, start=1)}
     host.run(commands(BACKUP_GUIDE, "tlsRef", addresses))
 
 
@@ -435,16 +436,10 @@ def restore_control_plane(host: Unmanaged, guest: Guest) -> None:
     run_on_all_nodes(guest, commands(RESTORE_GUIDE, "mkdir -p ../stopped"))
     run_on_all_nodes(guest, "! pidof etcd kube-apiserver kube-controller-manager kube-scheduler")
     printed = host.build_snapshot()
-    nodes = guest.local.nodes
-    for node in nodes:
-        shutil.copy(host.folder / "snapshot.db", node.folder / "var" / "tmp")
-        values = {
-            "1706000000000": printed[printed.index("--bump-revision") + 1],
-            "5d0c1f7e9a3b2c41": printed[printed.index("--initial-cluster-token") + 1],
-            "--name cp-1": f"--name {node.name}",
-            "-urls https://192.0.2.11": f"-urls https://{node.address}",
-            **{f"cp-{m.number}=https://192.0.2.1{m.number}": f"{m.name}=https://{m.address}" for m in nodes},
-        }
+    assert printed.keys() == {node.name for node in guest.local.nodes}
+    for node in guest.local.nodes:
+        shutil.copy(host.folder / "snapshot.db", node.folder / "var" / "lib" / "etcd")
+        values = {"etcdutl snapshot restore ...": shlex.join(printed[node.name])}
         guest.run(node, commands(RESTORE_GUIDE, "etcdutl snapshot restore", values))
     run_on_all_nodes(guest, commands(RESTORE_GUIDE, "mv etcd.yaml kube-apiserver.yaml ../manifests/"))
     run_on_all_nodes(guest, commands(RESTORE_GUIDE, "/readyz"))

@@ -129,12 +129,12 @@ class Unmanaged:
     def undelete(self, selection: str) -> None:
         self.run(commands(BACKUP_GUIDE, "kubectl etcd undelete", {"namespace/shop": f"{selection} --yes"}))
 
-    def build_snapshot(self, point: str = "--latest") -> list[str]:
-        """Write snapshot.db without access to Kubernetes, and return the etcdutl command that the plugin prints."""
+    def build_snapshot(self, point: str = "--latest") -> dict[str, list[str]]:
+        """Write snapshot.db without access to Kubernetes, and return the printed etcdutl command of each member."""
         script = commands(RESTORE_GUIDE, "kubectl etcd snapshot", {"--latest": point})
         output = self.run(f"KUBECONFIG=/dev/null {script}")
-        (command,) = (line for line in output.splitlines() if line.strip().startswith("etcdutl "))
-        return shlex.split(command)
+        printed = (shlex.split(line) for line in output.splitlines() if line.strip().startswith("etcdutl "))
+        return {words[words.index("--name") + 1]: words for words in printed if "--name" in words}
 
     def accept(self) -> None:
         self.run(commands(RESTORE_GUIDE, "kubectl etcd accept", {f"accept {NAME}": f"accept {NAME} --yes"}))

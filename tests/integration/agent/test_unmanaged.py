@@ -32,7 +32,16 @@ from etcd_operator.core.store.continuous import RecorderTask
 from etcd_operator.core.store.raft_position import RaftPosition
 from etcd_operator.core.store.selection import Query
 from integration.etcd_processes import OLDEST_SOURCE_VERSION, etcd_program, free_ports
-from integration.foreign_etcd import PASSWORD, TOKEN, ForeignEtcd, RawClient, TLSMode, foreign_etcd, grpc_proxy, run_program
+from integration.foreign_etcd import (
+    PASSWORD,
+    TOKEN,
+    ForeignEtcd,
+    RawClient,
+    TLSMode,
+    foreign_etcd,
+    grpc_proxy,
+    run_program,
+)
 from integration.server_process import run_server
 from integration.support import until
 from localcluster import versions
