@@ -5585,6 +5585,18 @@ spec:
                         maximum: 65535
                         minimum: 1
                         type: integer
+                      trafficDistribution:
+                        description: 'Prefers endpoints in the client''s zone or on its node, as in a Service. Kubernetes
+                          before 1.34 accepts only PreferClose, which is the older name of PreferSameZone.
+
+
+                          The endpoints are the proxies, which forward to members in all zones. If spec.proxy.enabled
+                          is false, they are the members.'
+                        enum:
+                        - PreferSameZone
+                        - PreferSameNode
+                        - PreferClose
+                        type: string
                       type:
                         default: ClusterIP
                         description: 'Type of the Service: ClusterIP, NodePort or LoadBalancer.

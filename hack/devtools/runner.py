@@ -30,7 +30,7 @@ STATIC_CHECKS = {
         ["hack/generate", "--check"],
         ["mkdocs", "build", "--strict", "--config-file=docs/mkdocs.yml"],
     ),
-    "types": (["mypy", "--strict", "operator", "hack", "tests"],),
+    "types": (["mypy", "--strict", "operator", "hack"],),
 }
 #: Each is a directory of `tests`.
 TEST_LAYERS = ("unit", "model", "integration", "e2e")

@@ -271,7 +271,7 @@ _VERSION_RULES = (
 
 
 class EtcdClusterSpec(ApiModel):
-    """Desired state of the etcd cluster. The defaults are suitable for production."""
+    """Desired state of the etcd cluster. For production, also set resources and create an EtcdBackupSchedule."""
 
     members: Annotated[int, *_MEMBERS_RULES] = 3
     """Number of members: 1, 3, 5 or 7, which tolerate 0, 1, 2 or 3 failures. Use 1 only for testing.
