@@ -164,8 +164,8 @@ def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
             for expected in range(span.first_revision, span.last_revision + 1):
                 header = layout.unpack(file.read(layout.size))
                 revision, arrived_ms, fingerprint, previous_fingerprint, lease_count, length = header
-                lease_ttls = dict(_LEASE.iter_unpack(file.read(lease_count * _LEASE.size)))
-                events = file.read(length)
+                lease_ttls = dict(_LEASE.iter_unpack(_read_at_most(file, lease_count * _LEASE.size)))
+                events = _read_at_most(file, length)
                 if revision != expected or len(events) != length:
                     raise DamagedError(f"It lacks revision {expected}.")
                 change = WatchedRevision(
@@ -179,6 +179,16 @@ def read_records(span: Span, compressed: bytes) -> Iterator[Record]:
                 yield Record(change=change, arrived_ms=arrived_ms, lease_ttls=lease_ttls, owners=owners)
     except (zstd.ZstdError, EOFError, struct.error):
         raise DamagedError("It cannot be decoded.") from None
+
+
+def _read_at_most(file: io.BufferedIOBase, size_bytes: int) -> bytes:
+    """`read` would allocate the whole size first, although the file may be much shorter."""
+    if size_bytes <= _READ_BUFFER_BYTES:
+        return file.read(size_bytes)
+    content = bytearray()
+    while chunk := file.read(min(size_bytes - len(content), _READ_BUFFER_BYTES)):
+        content += chunk
+    return bytes(content)
 
 
 def _has_short_headers(span: Span, compressed: bytes) -> bool:

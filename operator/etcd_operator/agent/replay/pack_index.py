@@ -242,6 +242,8 @@ def _parse(table: PackTable, data: bytes) -> PackIndex:
             encoded_numbers=numbers[start * _NUMBER_BYTES : end * _NUMBER_BYTES],
             encoded_delays=delays[start * _DELAY_BYTES : end * _DELAY_BYTES],
         )
+        if max(segment.key_numbers(), default=-1) >= key_count:
+            raise ValueError
         segments.append(segment)
         start = end
     return PackIndex(keys=[data[first:last] for first, last in pairwise(key_offsets)], segments=segments)
