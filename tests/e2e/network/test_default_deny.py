@@ -1,6 +1,6 @@
 """The life cycle of an EtcdCluster while its namespace and the operator's deny all ingress and egress by default.
 
-The tests share one EtcdCluster. The local cluster is dual-stack, so they also cover Services of both IP families. Its
+Each test has its own EtcdCluster. The local cluster is dual-stack, so they also cover Services of both IP families. Its
 enforcer filters only IPv4.
 """
 
@@ -59,14 +59,14 @@ def cluster_options() -> dict[str, Any]:
     return {"name": "test-policies", "ip_family": IPFamily.DUAL, "network_policies": True}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def etcd(installed: Cluster, operator_image: str) -> Iterator[Etcd]:
     with fresh_namespace(installed) as namespace:
         for target in (namespace, OPERATOR):
             installed.apply(DEFAULT_DENY, TEST_POD_EGRESS, probe_pod("unrelated", operator_image), namespace=target)
         installed.apply(probe_pod("prometheus", operator_image), namespace=namespace)
-        shared = Etcd(cluster=installed, namespace=namespace, name="a")
-        shared.create(
+        etcd = Etcd(cluster=installed, namespace=namespace, name="a")
+        etcd.create(
             members=1,
             proxy={**proxies.PROXY, "service": {"type": "NodePort"}},
             network={
@@ -74,10 +74,10 @@ def etcd(installed: Cluster, operator_image: str) -> Iterator[Etcd]:
                 "metricsFrom": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
             },
         )
-        proxies.wait_service_selects(shared, "etcd-proxy")
-        proxies.wait_proxies(shared, ready=2)
-        shared.put("kept", "yes")
-        yield shared
+        proxies.wait_service_selects(etcd, "etcd-proxy")
+        proxies.wait_proxies(etcd, ready=2)
+        etcd.put("kept", "yes")
+        yield etcd
 
 
 def probe_pod(name: str, image: str) -> Manifest:
@@ -123,6 +123,11 @@ def restore_and_check(etcd: Etcd, backup: str) -> None:
     assert etcd.read("kept") == "yes"
 
 
+def wait_until_temporary_policies_are_deleted(etcd: Etcd) -> None:
+    lasting = {"default-deny", "test-pods", "a-members", "a-proxy", "a-etcdctl"}
+    etcd.cluster.wait_for(lambda policies: set(policies) == lasting, "networkpolicies", etcd.namespace, timeout=30)
+
+
 def test_node_ports_serve_both_ip_families(etcd: Etcd, local: LocalCluster) -> None:
     for service in ("a", "a-0-node-port"):
         for address in local.nodes[0].addresses:
@@ -142,6 +147,7 @@ def test_s3_backup_is_restored_and_deleted(etcd: Etcd, s3: S3Server) -> None:
     etcd.cluster.delete("etcdbackups", etcd.namespace, "bucket")
     etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name="bucket", timeout=60)
     assert "bucket.json" not in backups.stored_files(s3)
+    wait_until_temporary_policies_are_deleted(etcd)
 
 
 def test_volume_backup_is_restored_through_the_relay(etcd: Etcd) -> None:
@@ -151,6 +157,7 @@ def test_volume_backup_is_restored_through_the_relay(etcd: Etcd) -> None:
     backups.apply_backup(etcd, "volume", {"volume": {"claimName": "backups"}})
     backups.wait_backup_state(etcd, "volume", "Completed")
     restore_and_check(etcd, "volume")
+    wait_until_temporary_policies_are_deleted(etcd)
 
 
 def test_recording_survives_access_control_and_a_ca_rotation(etcd: Etcd, s3: S3Server) -> None:
@@ -166,20 +173,13 @@ def test_recording_survives_access_control_and_a_ca_rotation(etcd: Etcd, s3: S3S
     backups.recover_to(etcd, moment)
     assert etcd.read("recorded") == "yes"
     etcd.cluster.delete("etcdbackupschedules", etcd.namespace, "a")
+    wait_until_temporary_policies_are_deleted(etcd)
 
 
-def test_temporary_policies_are_deleted(etcd: Etcd) -> None:
-    expected = {"default-deny", "test-pods", "a-members", "a-proxy", "a-etcdctl"}
-    etcd.cluster.wait_for(lambda policies: set(policies) == expected, "networkpolicies", etcd.namespace, timeout=30)
-
-
-def test_cluster_is_scaled_up(etcd: Etcd) -> None:
+def test_cluster_is_scaled_up_and_a_member_with_a_lost_volume_is_replaced(etcd: Etcd) -> None:
     etcd.scale(3)
     etcd.wait_reconciled()
     assert etcd.voters() == {"a-0", "a-1", "a-2"}
-
-
-def test_member_with_lost_volume_is_replaced(etcd: Etcd) -> None:
     before, cluster_id = etcd.member_ids(), etcd.status()["clusterID"]
     delete_claim_and_pod(etcd, "a-1")
     etcd.wait_status(
