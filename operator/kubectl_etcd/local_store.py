@@ -43,6 +43,4 @@ def local_environment(store_path: Path) -> tuple[dict[str, str], str]:
     if ca and not Path(ca).is_file():
         raise CommandError(f"SSL_CERT_FILE names {ca}, which is not a file.")
     environment = {name: value for name, value in os.environ.items() if name not in _ENDPOINT_VARIABLES}
-    if ca and store.gcs:  # The CA belongs to a proxy, which the login also passes.
-        environment.setdefault("REQUESTS_CA_BUNDLE", ca)
     return environment | {STORE_VARIABLE: local_store_settings(store, ca=ca, is_local=True)}, store_url(store)

@@ -240,6 +240,16 @@ async def test_missing_google_credentials_name_the_login_command(laptop: Laptop)
     assert "gcloud auth application-default login" in await laptop.list_backups(variables, exit_code=1)
 
 
+async def test_google_login_goes_through_the_proxy_of_the_store(laptop: Laptop, seaweedfs: str) -> None:
+    key = {"type": "authorized_user", "client_id": "dummy", "client_secret": "dummy", "refresh_token": "dummy"}
+    async with run_front(seaweedfs, lambda _: refusal(403, "Denied", "Denied.")) as proxy:
+        laptop.write("store.yaml", {"gcs": {"bucket": "etcd", "proxyURL": proxy.url}})
+        await laptop.list_backups(
+            {"GOOGLE_APPLICATION_CREDENTIALS": str(laptop.write("google.json", key))}, exit_code=1
+        )
+    assert [request.method for request in proxy.requests] == ["CONNECT"]
+
+
 # --- Azure
 
 

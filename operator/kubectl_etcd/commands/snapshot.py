@@ -91,8 +91,8 @@ def _read_cluster(path: Path) -> tuple[str, list[StoredMember]]:
     with path.open("rb") as file:
         try:
             entries = next((entries for name, entries in Database(file).buckets() if name == b"members"), ())
-            members = parse_members([entry.value for entry in entries])
-            return read_settings(file).version, members
+            values, version = [entry.value for entry in entries], read_settings(file).version
+            return version, parse_members(values, version)
         except InvalidSnapshotError:
             return "", []
 

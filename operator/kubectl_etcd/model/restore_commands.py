@@ -13,17 +13,17 @@ from etcd_operator.core.etcd.version import version_number
 #: These patterns exclude the separators of --initial-cluster, and the control characters of a damaged file.
 _Name = Annotated[str, Field(pattern=r"^[^,=\p{C}]*$")]
 _URL = Annotated[str, Field(pattern=r"^[^,\p{C}]+$")]
+#: etcd before 3.5.20 does not clear the learner flag in its database after a promotion.
+_LEARNER_VERSION = (3, 6)
 #: Every etcdutl from this minor version has --bump-revision.
 _BUMP_VERSION = (3, 6)
 
 
 class StoredMember(BaseModel):
-    """A value in the bucket `members` (server/etcdserver/api/membership/member.go). It has a name once it has started.
-
-    The learner flag is ignored, because etcd before 3.5.20 does not clear it there after a promotion.
-    """
+    """A value in the bucket `members` (server/etcdserver/api/membership/member.go). It gets its name at its start."""
 
     name: _Name = ""
+    is_learner: Annotated[bool, Field(alias="isLearner")] = False
     peer_urls: Annotated[tuple[_URL, ...], Field(alias="peerURLs", min_length=1)]
 
 
@@ -45,12 +45,14 @@ class ManualRestore:
     members_source: str
 
 
-def parse_members(values: Sequence[bytes]) -> list[StoredMember]:
-    """Return the members that have started, by name. The result is empty if they could not form a cluster."""
+def parse_members(values: Sequence[bytes], version: str) -> list[StoredMember]:
+    """Return the voters that have started, by name. The result is empty if they could not form a cluster."""
     try:
         members = [member for member in map(StoredMember.model_validate_json, values) if member.name]
     except ValidationError:
         return []
+    if version_number(version) >= _LEARNER_VERSION:
+        members = [member for member in members if not member.is_learner]
     names = {member.name for member in members}
     urls = [url for member in members for url in member.peer_urls]
     if len(names) < len(members) or len(set(urls)) < len(urls):

@@ -465,6 +465,24 @@ async def test_immutable_store_passes_the_check_and_reports_locks(cloud: Cloud) 
     assert await pack_and_delete(cloud.store) == (2, 1)
 
 
+@pytest.mark.parametrize("cloud", ["azure"], indirect=True)
+async def test_throttled_part_of_a_batch_is_retried(cloud: Cloud) -> None:
+    refusals = [azure_batch_refusal(503, "ServerBusy", "The server is busy.") for _ in range(3)]
+    await cloud.store.put("a", b"")
+    cloud.front.rules.append(lambda request: refusals.pop() if refusals and "comp" in request.query else None)
+    await cloud.store.delete("a")
+    assert (await cloud.store.get("a"), refusals) == (None, [])
+
+
+@pytest.mark.parametrize("cloud", ["azure"], indirect=True)
+async def test_backup_is_deleted_although_the_listing_fails(cloud: Cloud) -> None:
+    saved, denial = await save_backup(cloud.store, "a"), (403, "AccessDenied", "Access denied.")
+    cloud.front.rules.append(lambda request: refusal(*denial) if request.query.get("comp") == "list" else None)
+    await remove(cloud.store, "a", backup=saved["backup"])
+    cloud.front.rules.clear()
+    assert await cloud.store.list() == {}
+
+
 @pytest.mark.parametrize("failures", [1, 2])
 async def test_backup_is_retried_after_its_data_was_locked(cloud: Cloud, failures: int) -> None:
     def denies_manifest(request: Request) -> web.Response | None:
@@ -695,8 +713,9 @@ async def test_default_endpoint_is_in_the_partition_of_the_region(
     assert {request.headers["Host"] for request in front.requests} == {f"{host}:443"}
 
 
+@pytest.mark.parametrize("endpoint", [{}, {"endpoint": "https://private.example"}])
 async def test_role_is_assumed_in_the_partition_of_the_region(
-    connect: Connect, front: Front, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    connect: Connect, front: Front, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, endpoint: dict[str, str]
 ) -> None:
     front.rules.append(lambda _: web.Response(status=403))
     (tmp_path / "token").write_text("dummy")
@@ -706,7 +725,7 @@ async def test_role_is_assumed_in_the_partition_of_the_region(
     monkeypatch.setenv("AWS_ROLE_ARN", "arn:aws-cn:iam::1:role/dummy")
     monkeypatch.setenv("AWS_METADATA_ENDPOINT", front.url)
     with pytest.raises(StoreError):
-        await connect({"s3": {"bucket": "etcd", "region": "cn-north-1", "proxyURL": front.url}}).list()
+        await connect({"s3": {"bucket": "etcd", "region": "cn-north-1", "proxyURL": front.url, **endpoint}}).list()
     assert {request.headers["Host"] for request in front.requests} == {"sts.cn-north-1.amazonaws.com.cn:443"}
 
 

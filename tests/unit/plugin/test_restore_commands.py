@@ -44,12 +44,13 @@ def test_only_member_keeps_its_name_and_all_peer_urls(tmp_path: Path, capsys: py
     assert values_of("--initial-advertise-peer-urls", output) == ["https://[2001:db8::1]:2380,https://a:2380"]
 
 
-def test_started_learner_is_restored_and_unstarted_member_is_not(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(("version", "names"), [("3.5.0", ["cp-1", "cp-2"]), ("3.6.0", ["cp-1"])])
+def test_unstarted_member_and_certain_learner_are_not_restored(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], version: str, names: list[str]
 ) -> None:
     unstarted = json.dumps({"id": 3, "peerURLs": ["https://192.0.2.3:2380"]}).encode()
-    output = save(tmp_path, capsys, member(1), member(2, isLearner=True), unstarted)
-    assert values_of("--name", output) == ["cp-1", "cp-2"]
+    output = save(tmp_path, capsys, member(1), member(2, isLearner=True), unstarted, version=version)
+    assert values_of("--name", output) == names
     assert "192.0.2.3" not in output
 
 

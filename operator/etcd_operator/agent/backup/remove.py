@@ -5,9 +5,11 @@ deleted first, because data without a manifest does not count as a backup.
 """
 
 import os
+from contextlib import suppress
 from typing import Any
 
 from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data_name
@@ -26,9 +28,10 @@ async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any
     names = [manifest_name(name)] if manifest is not None and is_ours else []
     # An incomplete backup has no manifest that says whether it is encrypted.
     data_files = [data_name(name, backup, encrypted=encrypted) for encrypted in (False, True)]
-    names += data_files
-    names += [file for file in await store.list() if file not in names and first_upload_name(file) in data_files]
-    return {"deleted": is_ours, "freed": await store.delete(*names)}
+    names += [*data_files, manifest.data_name] if manifest and is_ours else data_files
+    with suppress(StoreError):  # Only the failed attempts in a locked store have other names.
+        names += [file for file in await store.list() if first_upload_name(file) in data_files]
+    return {"deleted": is_ours, "freed": await store.delete(*dict.fromkeys(names))}
 
 
 async def main() -> dict[str, Any]:

@@ -7,6 +7,7 @@ flight at a time.
 import asyncio
 import os
 import re
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, contextmanager, suppress
 from datetime import datetime, timedelta
@@ -31,7 +32,7 @@ from etcd_operator.agent.store.errors import (
     translate_store_errors,
 )
 from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES, SCAN_PAGE_NAMES, Skip
-from etcd_operator.agent.store.logins import find_login
+from etcd_operator.agent.store.logins import Route, find_login
 from etcd_operator.agent.store.prefetch import Download, prefetch
 from etcd_operator.agent.store.settings import BucketSettings
 
@@ -59,6 +60,8 @@ _PATIENT_RETRY_CONFIG: dict[str, Any] = _RETRY_CONFIG | {
     "max_retries": 1000,
     "backoff": _RETRY_CONFIG["backoff"] | {"init_backoff": timedelta(seconds=1)},
 }
+#: obstore does not retry a part of Azure's batch request, with which it deletes.
+_BATCH_PAUSE_SECONDS = 2
 #: The addresses from which a pod gets its cloud identity. A proxy cannot reach them.
 _METADATA_SERVERS = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal"
 #: obstore assumes amazonaws.com. These are the other public partitions of AWS, by the first word of their regions.
@@ -80,29 +83,28 @@ def _create_obstore(settings: BucketSettings, *, has_checksum: bool, is_patient:
         client["root_certificate"] = Path(settings.ca).read_bytes()
     if settings.proxy:
         client |= {"proxy_url": settings.proxy_with_login(), "proxy_excludes": _METADATA_SERVERS}
+    proxy = client.get("proxy_url", "")
     kinds: dict[str, Any] = {"s3": S3Store, "gcs": GCSStore, "azure": AzureStore}
     return kinds[settings.kind](
         settings.bucket,
         config=config,
         client_options=client,
         retry_config=_PATIENT_RETRY_CONFIG if is_patient else _RETRY_CONFIG,
-        credential_provider=find_login(settings.kind) if settings.is_local else None,
+        credential_provider=find_login(settings.kind, Route(proxy, settings.ca)) if settings.is_local else None,
     )
 
 
 def _s3_endpoints(settings: BucketSettings) -> dict[str, str]:
+    region, endpoints = settings.config.get("region", ""), {}
+    if domain := _AWS_DOMAINS.get(region.partition("-")[0]):
+        bucket = f"{settings.bucket}." if settings.config["virtual_hosted_style_request"] else ""
+        defaults = {"aws_endpoint_url_sts": f"https://sts.{region}.{domain}"}
+        if not settings.endpoint:
+            defaults["aws_endpoint_url"] = f"https://{bucket}s3.{region}.{domain}"
+        endpoints = {name: os.environ.get(name.upper(), url) for name, url in defaults.items()}
     if settings.endpoint:
-        return {"aws_endpoint_url_s3": settings.config["endpoint"]}  # Otherwise, the variable of that name wins.
-    region = settings.config.get("region", "")
-    domain = _AWS_DOMAINS.get(region.partition("-")[0])
-    if domain is None:
-        return {}
-    bucket = f"{settings.bucket}." if settings.config["virtual_hosted_style_request"] else ""
-    defaults = {
-        "aws_endpoint_url": f"https://{bucket}s3.{region}.{domain}",
-        "aws_endpoint_url_sts": f"https://sts.{region}.{domain}",
-    }
-    return {name: os.environ.get(name.upper(), url) for name, url in defaults.items()}
+        endpoints["aws_endpoint_url_s3"] = settings.config["endpoint"]  # Otherwise, the variable of that name wins.
+    return endpoints
 
 
 def _open_versions(settings: BucketSettings) -> AbstractContextManager["Versions"]:
@@ -134,15 +136,20 @@ class Bucket:
 
     async def _send(self, request: Callable[..., Awaitable[_T]], *arguments: Any, **options: Any) -> _T:
         """Call a function of obstore. If the store is throttling or briefly unavailable, retry for a minute."""
-        try:
-            result = await request(self._client(is_patient=False), *arguments, **options)
-        except (BaseError, OSError) as error:
-            self._was_reachable |= has_response(error)
-            if not is_transient(error, was_reachable=self._was_reachable):
-                raise
-            result = await request(self._client(is_patient=True), *arguments, **options)
-        self._was_reachable = True
-        return result
+        deadline, is_patient = time.monotonic() + _RETRY_CONFIG["retry_timeout"].total_seconds(), False
+        while True:
+            try:
+                result = await request(self._client(is_patient=is_patient), *arguments, **options)
+            except (BaseError, OSError) as error:
+                self._was_reachable |= has_response(error)
+                is_late = is_patient and time.monotonic() + _BATCH_PAUSE_SECONDS > deadline
+                if is_late or not is_transient(error, was_reachable=self._was_reachable):
+                    raise
+            else:
+                self._was_reachable = True
+                return result
+            await asyncio.sleep(_BATCH_PAUSE_SECONDS if is_patient else 0)
+            is_patient = True
 
     async def write(self, name: str, content: AsyncIterator[bytes]) -> None:
         """Use a multipart upload, which stays invisible if it is interrupted."""

@@ -156,6 +156,8 @@ def is_transient(error: BaseException, *, was_reachable: bool) -> bool:
         was_reachable: The store has answered before. Otherwise, a network error more likely means a wrong setting.
     """
     text = str(error)
+    if batch := _BATCH_ERROR.search(text):
+        return int(batch[2]) in (HTTPStatus.INTERNAL_SERVER_ERROR, HTTPStatus.SERVICE_UNAVAILABLE)
     if status := _STATUS.search(text):
         is_failing = int(status[1]) >= HTTPStatus.INTERNAL_SERVER_ERROR and not is_unimplemented(error)
         return is_failing or int(status[1]) in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)

@@ -5,10 +5,11 @@ Each cloud's own library finds the login, and renews it during a long download. 
 
 import os
 import re
+import ssl
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.core.problem import sentences
@@ -23,7 +24,14 @@ _AZURE_VARIABLES = re.compile(r"AZURE_STORAGE_((ACCOUNT|ACCESS|MASTER|SAS)_KEY|(
 _MAX_CAUSE_CHARS = 600
 
 
-def _find_aws_login() -> CredentialProvider:
+class Route(NamedTuple):
+    """The store's proxy, and the file with a further CA. Each can be ""."""
+
+    proxy: str
+    ca: str
+
+
+def _find_aws_login(_: Route) -> CredentialProvider:
     from botocore.session import Session  # The provider of obstore would also need boto3.
 
     credentials = Session().get_credentials()
@@ -42,15 +50,29 @@ def _find_aws_login() -> CredentialProvider:
     return provide
 
 
-def _find_google_login() -> CredentialProvider:
+def _find_google_login(route: Route) -> CredentialProvider:
     import google.auth
+    from google.auth.transport.requests import Request
     from obstore.auth.google import GoogleCredentialProvider
+    from requests import Session
+    from requests.adapters import HTTPAdapter
 
+    class Adapter(HTTPAdapter):
+        """The library adds the public CAs to this context."""
+
+        def build_connection_pool_key_attributes(self, *arguments: Any, **options: Any) -> Any:
+            host, pool = super().build_connection_pool_key_attributes(*arguments, **options)
+            return host, {**pool, "ssl_context": ssl.create_default_context(cafile=route.ca or None)}
+
+    session = Session()
+    session.mount("https://", Adapter())
+    if route.proxy:
+        session.proxies["https"] = route.proxy  # A metadata server uses HTTP, and is reached directly.
     credentials, _ = google.auth.default(scopes=["https://www.googleapis.com/auth/cloud-platform"])
-    return GoogleCredentialProvider(credentials)
+    return GoogleCredentialProvider(credentials, request=Request(session))
 
 
-def _find_azure_login() -> CredentialProvider | None:
+def _find_azure_login(_: Route) -> CredentialProvider | None:
     if any(map(_AZURE_VARIABLES.fullmatch, os.environ)):
         return None
     from obstore.auth.azure import AzureCredentialProvider
@@ -59,7 +81,7 @@ def _find_azure_login() -> CredentialProvider | None:
 
 
 #: For each kind of store, the function that finds the login, and the advice if that fails.
-_CLOUDS: dict[str, tuple[Callable[[], CredentialProvider | None], str]] = {
+_CLOUDS: dict[str, tuple[Callable[[Route], CredentialProvider | None], str]] = {
     "s3": (_find_aws_login, "Run `aws login`, or set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."),
     "gcs": (_find_google_login, "Run `gcloud auth application-default login`, or set GOOGLE_APPLICATION_CREDENTIALS."),
     "azure": (_find_azure_login, "Run `az login`, or set AZURE_STORAGE_ACCOUNT_KEY."),
@@ -67,11 +89,11 @@ _CLOUDS: dict[str, tuple[Callable[[], CredentialProvider | None], str]] = {
 
 
 @cache
-def find_login(kind: str) -> CredentialProvider | None:
+def find_login(kind: str, route: Route) -> CredentialProvider | None:
     """Return a working provider for a kind of store, or None if obstore needs none. Raises `StoreError`."""
     find, advice = _CLOUDS[kind]
     try:
-        if provider := find():
+        if provider := find(route):
             provider()  # An error inside obstore would look like a refusal by the store.
     except Exception as error:  # The libraries also raise KeyError and others for a malformed file.
         cause = " ".join(str(error).split())[:_MAX_CAUSE_CHARS]
