@@ -8,6 +8,7 @@ from pathlib import Path
 from etcd_operator.core.backup.store_access import local_store_settings, store_url
 from etcd_operator.core.helper.protocol import STORE_VARIABLE
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.files import read_pem
 from kubectl_etcd.store_file import read_store
 
 #: These would send the agent's library to another server than the store file names.
@@ -42,5 +43,9 @@ def local_environment(store_path: Path) -> tuple[dict[str, str], str]:
     ca = os.environ.get("SSL_CERT_FILE", "")
     if ca and not Path(ca).is_file():
         raise CommandError(f"SSL_CERT_FILE names {ca}, which is not a file.")
-    environment = {name: value for name, value in os.environ.items() if name not in _ENDPOINT_VARIABLES}
+    if ca:
+        read_pem(Path(ca), "CERTIFICATE", flag="SSL_CERT_FILE")
+    environment = {name: value for name, value in os.environ.items() if value and name not in _ENDPOINT_VARIABLES}
+    if key := environment.get("AZURE_STORAGE_KEY"):  # The Azure CLI uses this name.
+        environment.setdefault("AZURE_STORAGE_ACCOUNT_KEY", key)
     return environment | {STORE_VARIABLE: local_store_settings(store, ca=ca, is_local=True)}, store_url(store)

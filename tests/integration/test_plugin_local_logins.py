@@ -276,6 +276,11 @@ async def test_azure_is_read_with_an_account_key(laptop: Laptop, azure: Front) -
     assert all(request.headers["Authorization"].startswith("SharedKey ") for request in azure.requests)
 
 
+async def test_azure_client_secret_without_a_tenant_is_named(laptop: Laptop, azure: Front) -> None:
+    variables = {"AZURE_CLIENT_ID": "dummy", "AZURE_CLIENT_SECRET": "dummy", "AZURE_MSI_ENDPOINT": azure.url}
+    assert "AZURE_TENANT_ID" in await laptop.list_backups(variables, exit_code=1)
+
+
 async def test_azure_is_read_after_az_login(laptop: Laptop, azure: Front) -> None:
     azure.rules.append(requires_token("of-az"))
     variables = {"AZURE_MSI_ENDPOINT": azure.url}  # obstore's own fallback must stay on loopback too.

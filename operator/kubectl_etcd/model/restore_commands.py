@@ -68,7 +68,8 @@ def describe_restore(restore: ManualRestore) -> str:
         for member in members:
             lines += [f"  # {member.name}", _command(restore, PurePath(path.name), member)]
         lines.append(f"These are the members in {restore.members_source}. If they have changed, correct all commands.")
-        lines += ["For a separate copy with one member, run:", _command(restore, path, None)]
+        # Its directory does not fit the steps for a member, in which it would give each host a cluster of its own.
+        lines += ["For a separate copy with one member, run:", _command(restore, path, None, ".single.etcd")]
     else:
         lines = ["To restore it without the operator, run:", _command(restore, path, next(iter(members), None))]
     if not members:
@@ -81,8 +82,9 @@ def describe_restore(restore: ManualRestore) -> str:
     return "\n".join(lines)
 
 
-def _command(restore: ManualRestore, path: PurePath, member: StoredMember | None) -> str:
-    words = ["etcdutl", "snapshot", "restore", str(path), "--data-dir", f"{path.with_suffix('')}.etcd"]
+def _command(restore: ManualRestore, path: PurePath, member: StoredMember | None, suffix: str = ".etcd") -> str:
+    """`suffix` is that of the data directory."""
+    words = ["etcdutl", "snapshot", "restore", str(path), "--data-dir", f"{path.with_suffix('')}{suffix}"]
     words += ["--bump-revision", str(restore.revision_bump), "--mark-compacted"]
     words += ["--initial-cluster-token", restore.token]
     if member:

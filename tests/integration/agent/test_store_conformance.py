@@ -713,6 +713,13 @@ async def test_default_endpoint_is_in_the_partition_of_the_region(
     assert {request.headers["Host"] for request in front.requests} == {f"{host}:443"}
 
 
+@pytest.mark.parametrize("headers", [{}, {"ETag": '"a"', "Last-Modified": "Sat, 31 Jan 2026 14:00:00 GMT"}])
+async def test_web_page_is_not_an_empty_store(connect: Connect, front: Front, headers: dict[str, str]) -> None:
+    front.rules.append(lambda _: web.Response(text="<html><body>Log in</body></html>", headers=headers))
+    with pytest.raises(StoreError, match="like a web page"):
+        await connect({"s3": {"bucket": "etcd", "endpoint": front.url}}).list()
+
+
 @pytest.mark.parametrize("endpoint", [{}, {"endpoint": "https://private.example"}])
 async def test_role_is_assumed_in_the_partition_of_the_region(
     connect: Connect, front: Front, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, endpoint: dict[str, str]

@@ -32,6 +32,7 @@ def test_each_member_has_a_command_for_one_cluster(tmp_path: Path, capsys: pytes
     urls = [f"https://192.0.2.{number}:2380" for number in (1, 2, 3)]
     assert values_of("--name", output) == ["cp-1", "cp-2", "cp-3"]
     assert values_of("--initial-advertise-peer-urls", output) == urls
+    assert values_of("--data-dir", output) == [*3 * ["my backup.etcd"], str(tmp_path / "my backup.single.etcd")]
     assert values_of("--initial-cluster", output) == 3 * [f"cp-1={urls[0]},cp-2={urls[1]},cp-3={urls[2]}"]
     assert len(set(values_of("--initial-cluster-token", output))) == len(set(values_of("--bump-revision", output))) == 1
     assert values_of("restore", output) == [*3 * ["my backup.db"], str(tmp_path / "my backup.db")]

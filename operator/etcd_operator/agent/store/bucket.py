@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
+from uuid import uuid4
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError
@@ -345,9 +346,24 @@ class Bucket:
     async def list(self) -> dict[str, datetime]:
         directory = self._prefix.rpartition("/")[0]
         with self._errors("list", ""):
-            objects = (await self._send(obstore.list_with_delimiter_async, directory or None))["objects"]
+            found = await self._send(obstore.list_with_delimiter_async, directory or None)
+        objects = found["objects"]
+        if self._settings.endpoint and not (objects or found["common_prefixes"]):
+            await self._check_is_store()
         return {
             entry["path"].removeprefix(self._prefix): entry["last_modified"]
             for entry in objects
             if entry["path"].startswith(self._prefix)
         }
+
+    async def _check_is_store(self) -> None:
+        """obstore reads any HTML page as an empty listing, such as that of a store's web console."""
+        try:
+            await obstore.get_async(self._client(is_patient=False), f"{self._prefix}absent-{uuid4().hex}")
+        except (BaseError, OSError) as error:
+            if has_response(error) or "header" not in str(error).lower():  # A page can lack an object's headers.
+                return
+        message = (
+            f"{self._settings.endpoint} answers like a web page, not like a store. Check the endpoint and its port."
+        )
+        raise StoreError(message)

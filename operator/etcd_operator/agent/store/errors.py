@@ -34,6 +34,7 @@ _ADVICE = {
     "<Code>PathStyleDomainForbidden<": _NO_PATH_STYLE,  # Tencent COS
     "<Code>VirtualHostDomainRequired<": _NO_PATH_STYLE,  # Huawei OBS
     "<Code>InvalidPathAccess<": _NO_PATH_STYLE,  # Volcengine TOS
+    "KeyBasedAuthenticationNotPermitted": "Use a service principal or workload identity, or with --local, `az login`.",
     "<Code>RequestTimeTooSkewed<": "Correct the clock of the pod's node.",
     "<Code>InvalidObjectState<": "Retrieve the object from its archive class first.",
     "<Code>AccessDenied<": "Check the permissions of the credentials, and the bucket policy.",
@@ -201,7 +202,7 @@ def _describe_cause(error: Exception) -> str:
         return "The volume is full" if error.errno in (errno.ENOSPC, errno.EDQUOT) else str(error.strerror or error)
     text = str(error)
     if (code := error_code(error)) and (message := _MESSAGE.search(text)):
-        cause = html.unescape(" ".join([message[1], *_DETAILS.findall(text)]))
+        cause = html.unescape(" ".join([message[1], *_DETAILS.findall(text)[:1]]))
         return f"{' '.join(cause.split()).rstrip('.')[:_MAX_CAUSE_CHARS]} ({code})"
     if login := _LOGIN_ERROR.search(text):
         return f"{login[2].rstrip('.')[:_MAX_CAUSE_CHARS]} ({login[1]})"

@@ -6,6 +6,7 @@ Each cloud's own library finds the login, and renews it during a long download. 
 import os
 import re
 import ssl
+import textwrap
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import cache
@@ -55,7 +56,7 @@ def _find_google_login(route: Route) -> CredentialProvider:
     from google.auth.transport.requests import Request
     from obstore.auth.google import GoogleCredentialProvider
     from requests import Session
-    from requests.adapters import HTTPAdapter
+    from requests.adapters import HTTPAdapter, Retry
 
     class Adapter(HTTPAdapter):
         """The library adds the public CAs to this context."""
@@ -65,7 +66,9 @@ def _find_google_login(route: Route) -> CredentialProvider:
             return host, {**pool, "ssl_context": ssl.create_default_context(cafile=route.ca or None)}
 
     session = Session()
-    session.mount("https://", Adapter())
+    # These pauses add up to a minute.
+    retry = Retry(6, connect=0, other=0, backoff_factor=1, status_forcelist=(429, 500, 502, 503), allowed_methods=None)
+    session.mount("https://", Adapter(max_retries=retry))
     if route.proxy:
         session.proxies["https"] = route.proxy  # A metadata server uses HTTP, and is reached directly.
     credentials, _ = google.auth.default(scopes=["https://www.googleapis.com/auth/cloud-platform"])
@@ -73,6 +76,8 @@ def _find_google_login(route: Route) -> CredentialProvider:
 
 
 def _find_azure_login(_: Route) -> CredentialProvider | None:
+    if os.environ.get("AZURE_CLIENT_SECRET") and not all(map(os.environ.get, ("AZURE_CLIENT_ID", "AZURE_TENANT_ID"))):
+        raise LookupError("AZURE_CLIENT_SECRET also needs AZURE_CLIENT_ID and AZURE_TENANT_ID")
     if any(map(_AZURE_VARIABLES.fullmatch, os.environ)):
         return None
     from obstore.auth.azure import AzureCredentialProvider
@@ -96,6 +101,6 @@ def find_login(kind: str, route: Route) -> CredentialProvider | None:
         if provider := find(route):
             provider()  # An error inside obstore would look like a refusal by the store.
     except Exception as error:  # The libraries also raise KeyError and others for a malformed file.
-        cause = " ".join(str(error).split())[:_MAX_CAUSE_CHARS]
+        cause = textwrap.shorten(str(error), _MAX_CAUSE_CHARS) or type(error).__name__
         raise StoreError(sentences(f"Cannot log in to the store: {cause}", advice), retryable=False) from error
     return provider
