@@ -84,6 +84,8 @@ def check_agent_version(error: str) -> None:
 
 def identity_environment(identity_file: Path) -> dict[str, str]:
     """Return the variable with the private keys of a file or a pipe, for a local agent. Raises `CommandError`."""
+    if "AGE-SECRET-KEY-" in str(identity_file):
+        raise CommandError("--identity-file takes a file or a pipe, as in <(COMMAND), but not the key itself.")
     content = read_small_file(identity_file)
     # An editor or a shell on Windows adds a byte order mark, and may write UTF-16.
     identities = parse_identities([content.translate(None, b"\0\xef\xbb\xbf\xfe\xff")])

@@ -314,7 +314,7 @@ def diff(
 ) -> None:
     """Show what differs between a point in time and the latest one.
 
-    The first point is --at or --from. The data is from the store, so it lacks the last seconds. Changes of only the
+    The first point is --at or --from. The command waits for the store to have the last seconds. Changes of only the
     status do not count, and neither do Leases and Events.
 
     As for kubectl diff, the exit code is 0 without differences, 1 with differences, and 2 after an error.
@@ -374,7 +374,10 @@ def revert(
         raise BadParameter('Specify the point with --at, such as --at "20m ago", or with --from.')
     options, selection, filters = objects.resolve(ctx, source, None, field_manager, writes=True)
     if not selection.selects_objects:
-        raise BadParameter("Select objects, or pass --kube-namespace or -A. For other keys, use restore --prefix.")
+        raise BadParameter(
+            "Select objects with --kube-namespace or -A. The flag -n is for the cluster. For other keys, use "
+            "restore --prefix."
+        )
     target = replace(ctx.obj, kubeconfig=target_kubeconfig, context=None) if target_kubeconfig else ctx.obj
     target = replace(target, context=target_context or target.context)
     excluded = [reference for listed in exclude or () for reference in listed.split(",")]

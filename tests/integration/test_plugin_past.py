@@ -244,3 +244,19 @@ async def test_summary_of_a_namespace_also_lists_its_changes(past: Past) -> None
     assert [change["revision"] for change in summary["changes"]] == revisions
     lines = past.read("history", SINCE_START, "deployments", f"--until={revisions[0]}")[0].splitlines()
     assert lines[-1].split()[:3] == [time_of(revisions[0]), str(revisions[0]), "Created"]
+
+
+async def test_diff_does_not_take_an_outdated_store_for_no_changes(past: Past) -> None:
+    revision = past.put(WEB, deployment(1))
+    await past.back_up()
+    past.put("leases/shop/a", stored_object("Lease"))
+    await past.record()
+    with pytest.raises(CommandError, match=f"lacks the writes after.*--until {revision + 1}"):
+        past.read("diff", f"--at={revision}")
+    assert "No differences" in past.read("diff", f"--at={revision}", f"--until={revision + 1}")[1]
+
+
+def test_private_key_in_place_of_its_file_is_not_printed(past: Past) -> None:
+    with pytest.raises(CommandError, match="not the key itself") as refusal:
+        past.read("verify", f"--identity-file={generate_key()[0]}")
+    assert "AGE-SECRET" not in str(refusal.value)

@@ -11,6 +11,7 @@ from etcd_operator.core.history.protocol import Message, Position, ReadTask
 from etcd_operator.core.history.write import Difference, Write
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.problem import count_of, sentences
+from etcd_operator.core.store.selection import NEXT_SEGMENT_TIMEOUT
 from etcd_operator.core.store.windows import Target
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl
@@ -18,6 +19,7 @@ from kubectl_etcd.commands.reading import read_messages
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.files import load_decryption, open_keys
 from kubectl_etcd.model.arguments import NameOutput, ReadOptions
+from kubectl_etcd.model.formats import moment
 from kubectl_etcd.model.past.differences import (
     Comparison,
     comparison_document,
@@ -25,7 +27,7 @@ from kubectl_etcd.model.past.differences import (
     summary_row,
     summary_view,
 )
-from kubectl_etcd.model.past.filters import NO_DELETIONS_NOTE, Filters
+from kubectl_etcd.model.past.filters import Filters, LeftOut
 from kubectl_etcd.model.past.listing import describe_point, is_left_out, without_foreign_objects
 from kubectl_etcd.model.past.values import SECRETS_NOTE, Value
 
@@ -36,7 +38,7 @@ class Comparer:
 
     Attributes:
         until, later_file: The second point. The default is the last one in the store or the file.
-        waits_for_segment: See `ReadTask`.
+        left_out: The changes that --field-manager has left out.
         start, end: The two points, or None for files.
         system_namespaces: The Namespace kube-system of each API server, at both points.
     """
@@ -48,10 +50,10 @@ class Comparer:
     until: Target = field(default_factory=Target)
     later_file: Path | None = None
     show_all: bool = False
-    waits_for_segment: bool = False
     start: Position | None = None
     end: Position | None = None
     system_namespaces: list[Value] = field(default_factory=list)
+    left_out: LeftOut = field(default_factory=LeftOut)
     _notes: list[str] = field(default_factory=list)
 
     def compare(self) -> Iterator[Comparison]:
@@ -65,7 +67,7 @@ class Comparer:
                         foreign.append(comparison.value.write)
                     elif comparison.is_bookkeeping and not self.show_all:
                         hidden_count += 1
-                    elif self.filters.passes(comparison.before, comparison.after):
+                    elif self.filters.passes(comparison.before, comparison.after, self.left_out):
                         yield comparison
                 elif isinstance(message, Selection):
                     self.selection = message
@@ -74,8 +76,7 @@ class Comparer:
                 elif isinstance(message, Position):
                     self.start, self.end = self.start or message, message
         self._notes.append(without_foreign_objects(self.selection, foreign)[1])
-        if self.filters.field_manager:
-            self._notes.append(NO_DELETIONS_NOTE)
+        self._notes.append(self.left_out.describe())
         if hidden_count:
             self._notes.append(f"Not counted: {count_of(hidden_count, 'object')} of which only the status differs.")
 
@@ -86,7 +87,6 @@ class Comparer:
             view="differences",
             selection=self.selection,
             until=self.until,
-            waits_for_segment=self.waits_for_segment,
             skips_heartbeats=not self.show_all,
         )
         return read_messages(self.kubectl, self.options, task)
@@ -101,13 +101,15 @@ class Comparer:
             yield keys.resolve_types()
             yield from differences
 
-    @property
-    def has_one_point(self) -> bool:
-        """Whether the first point is also the latest one in the store, and no segment shows that nothing followed."""
-        if self.start is None or self.end is None or self.until != Target():
-            return False
-        return (self.start.timeline_id, self.start.revision) == (self.end.timeline_id, self.end.revision) and (
-            self.end.time <= self.start.time
+    def describe_lag(self) -> str:
+        """Say that the latest point in the store may lack writes, or return "". Kubernetes is never idle."""
+        if self.end is None or self.end.is_current or self.until != Target():
+            return ""
+        if not self.system_namespaces and datetime.now(UTC) < self.end.time + NEXT_SEGMENT_TIMEOUT:
+            return ""
+        return (
+            f"The store lacks the writes after {moment(self.end.time, datetime.now(UTC))}. Check the recorder with "
+            f"kubectl etcd status, or take a backup. To ignore later writes, pass --until {self.end.revision}."
         )
 
     def describe(self) -> str:
@@ -117,7 +119,7 @@ class Comparer:
         start, end = (describe_point(point, datetime.now(UTC)) for point in (self.start, self.end))
         latest = "" if self.until != Target() else "the latest point in the store, "
         points = f"Compared cluster {self.start.cluster} at {start}, with {latest}{end}."
-        return sentences(points, self.start.note, self.end.note, *self._notes)
+        return sentences(points, self.start.note, self.end.note, *self._notes, self.describe_lag())
 
 
 def show_differences(comparer: Comparer, *, is_full: bool, show_secrets: bool, output: NameOutput | None) -> bool:
@@ -134,8 +136,8 @@ def show_differences(comparer: Comparer, *, is_full: bool, show_secrets: bool, o
                 terminal.print_document(comparison_document(comparison, lines), output)
             else:
                 print(terminal.render(comparison_view(comparison, comparison.action, lines)), end="\n\n")
-    if comparer.options.data.backup and comparer.has_one_point:
-        raise CommandError("The store has no later data to compare with. Take a backup with kubectl etcd backup.")
+    if not rows and comparer.describe_lag():
+        raise CommandError(f"There are no differences so far. {comparer.describe()}")
     is_summary = not (output or is_full)
     if rows and is_summary:
         print(terminal.render(summary_view(rows)), flush=True)

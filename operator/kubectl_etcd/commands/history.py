@@ -3,7 +3,7 @@
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from etcd_operator.core.history.keys import KeyFilter, describe_unmatched
@@ -24,6 +24,8 @@ from kubectl_etcd.model.past.changes_view import (
     entry_view,
     line_document,
 )
+
+_USUAL_LAG = timedelta(minutes=1)
 
 
 def show_activity(
@@ -60,7 +62,7 @@ def show_changes(
         elif entry.value.name not in names:
             names.add(entry.value.name)
             print(entry.value.short_name)
-    _describe_result(tracker)
+    _describe_result(options, tracker)
 
 
 def list_changes(
@@ -84,7 +86,7 @@ def list_changes(
         else:
             rows.append(change_row(entry))
     print_rows()
-    _describe_result(tracker)
+    _describe_result(options, tracker)
 
 
 def _print_summary_with_changes(
@@ -99,7 +101,7 @@ def _print_summary_with_changes(
         if isinstance(entry, Change) and not (summary and entry.write.time and entry.write.time > summary.end)
     ]
     if summary is None:
-        _describe_result(tracker)
+        _describe_result(options, tracker)
     print(terminal.serialize({**(as_document(summary) if summary else {}), "changes": lines}, output))
 
 
@@ -113,8 +115,13 @@ def _read_changes(
             yield from tracker.add(decrypt(message) if isinstance(message, Write) else message)
 
 
-def _describe_result(tracker: ChangeTracker) -> None:
-    terminal.note(describe_result(tracker, datetime.now(UTC)))
+def _describe_result(options: ReadOptions, tracker: ChangeTracker) -> None:
+    data, now = options.data, datetime.now(UTC)
+    terminal.note(describe_result(tracker, now))
+    if tracker.end and not (data.time or data.revision or data.backup) and now > tracker.end.time + _USUAL_LAG:
+        terminal.note(
+            "The store has no later writes. Unless etcd is idle, check the recorder with kubectl etcd status."
+        )
     if unmatched := describe_unmatched(tracker.selection, tracker.seen):
         terminal.note(unmatched)
 

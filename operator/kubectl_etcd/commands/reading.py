@@ -51,7 +51,7 @@ _ACTIVITIES = {
     "Merging": "Replaying segments",
     "Saving": "Saving the snapshot",
 }
-_IDLE_ADVICE = "If etcd is idle, that takes up to five minutes. Without --at, the command does not wait."
+_IDLE_ADVICE = "If etcd is idle, that takes up to five minutes. Otherwise, check the recorder with kubectl etcd status."
 _POD_ADVICE = "To read the store from this computer instead, pass --local and --store."
 
 

@@ -74,10 +74,13 @@ def _count_changes(kubectl: Kubectl, cluster: ProtectedEtcd, data: DataOptions, 
     except KeyboardInterrupt:
         return "The changes were not counted."
     assert comparer.end is not None
-    if comparer.has_one_point or comparer.end.timeline_id != cluster_timeline_id(cluster):
-        return "The changes could not be counted, because the store has no later point of the current data."
+    if comparer.end.timeline_id != cluster_timeline_id(cluster):
+        return "The changes could not be counted, because the store has no point of the current data."
     latest = describe_point(comparer.end, datetime.now(UTC))
-    return sentences(f"Compared with the latest point in the store, {latest}: {changed}", comparer.end.note)
+    if not comparer.describe_lag():
+        return sentences(f"Compared with the present, {latest}: {changed or 'nothing will change.'}", comparer.end.note)
+    counted = f"Up to that point, {changed}" if changed else ""
+    return sentences(f"The store ends at {latest}, so the changes after it could not be counted.", counted)
 
 
 def _start_with(

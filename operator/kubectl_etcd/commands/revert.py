@@ -3,16 +3,16 @@
 import json
 import shlex
 import sys
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from typing import Final, NamedTuple, TypeVar
 
 from etcd_operator.core.history.types import ANY_TYPE
 from etcd_operator.core.keyspace.selection import Selection
 from etcd_operator.core.kube.names import PLUGIN_MANAGER, Manifest
-from etcd_operator.core.problem import count_of, list_names
+from etcd_operator.core.problem import count_of, list_names, sentences
 from etcd_operator.core.store.windows import Target
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl, KubectlError
@@ -144,20 +144,22 @@ def revert_objects(
     live_uid = _read_cluster_uid(target_kubectl, subject)
 
     has_end = until != Target()
-    comparer = Comparer(kubectl, options, selection, filters, until=until, waits_for_segment=not has_end)
+    comparer = Comparer(kubectl, options, selection, filters, until=until)
     comparisons = list(comparer.compare())
     assert comparer.start is not None
     assert comparer.end is not None
     prefix = revert.find_prefix(comparer.system_namespaces, live_uid, subject)
-    if not has_end:
-        revert.check_recent(comparer.end.time, comparer.end.revision, datetime.now(UTC))
+    if lag := comparer.describe_lag():
+        raise CommandError(f"Nothing was changed, because some changes would be missed. {lag}")
+    if not comparisons and (others := comparer.left_out.describe()):
+        raise CommandError(f"No remaining change is by {filters.field_manager}. {others}")
     own = [item for item in comparisons if revert.location_of(item.value).prefix == prefix]
     target = _Target(target_kubectl, replace(rules, named=comparer.selection.objects))
     revert.check_selection(own, target.rules)
     everything: list[Comparison] = []
     if any(not item.before and not revert.find_obstacle(item, target.rules) for item in own):
         all_objects = Selection(prefix=selection.prefix, resources=(ANY_TYPE,))
-        everything += Comparer(kubectl, options, all_objects, waits_for_segment=has_end).compare()
+        everything += Comparer(kubectl, options, all_objects).compare()
     steps, skipped = _plan(own, lambda item: target.plan(item, everything, has_end=has_end))
 
     terminal.note(comparer.describe())
@@ -179,7 +181,13 @@ def _describe_steps(steps: Sequence[_Step], subject: str) -> str:
         return "Nothing will be changed."
     deletions = sum(step.result is None for step in steps)
     counts = f"{count_of(len(steps) - deletions, 'object')} will be reverted, and {deletions} deleted"
-    return f"In {subject}, {counts}. The API server has accepted a dry run of each change."
+    managers = Counter(name for step in steps for name in step.comparison.managers)
+    names = list_names([f"{name} ({count})" for name, count in managers.most_common()], limit=10)
+    return sentences(
+        f"In {subject}, {counts}.",
+        f"This undoes changes by {names}." if managers else "",
+        "The API server has accepted a dry run of each change.",
+    )
 
 
 def _read_cluster_uid(kubectl: Kubectl, subject: str) -> str:

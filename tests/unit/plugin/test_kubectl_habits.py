@@ -130,6 +130,7 @@ def test_history_of_a_namespace_names_objects_and_their_managers(past: Past) -> 
     *_, web, db = (line.split()[2:] for line in past.run(*command)[0].splitlines())
     assert (web, db[-1]) == (["Updated", "shop", "deployment.apps/web", "helm"], "kubectl-edit")
     assert past.run(*command, "--field-manager=helm", "-oname")[0] == "deployment.apps/web\n"
+    assert "1 by kubectl-edit" in past.run(*command, "--field-manager=kubectl")[1]
 
 
 def test_raw_output_has_the_stored_bytes_but_no_secret_by_default(past: Past) -> None:

@@ -1,15 +1,13 @@
 """Which objects a revert leaves alone, and what it keeps of the others."""
 
-from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
 
 from etcd_operator.core.history.write import Write
 from etcd_operator.core.keyspace.layout import Location
-from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.past.differences import Comparison, describe_restore
-from kubectl_etcd.model.past.revert import Rules, build_replacement, check_recent, find_dependent, find_obstacle
+from kubectl_etcd.model.past.revert import Rules, build_replacement, find_dependent, find_obstacle
 from kubectl_etcd.model.past.values import Value
 from support.past import stored_object
 
@@ -48,6 +46,7 @@ def test_owner_of_an_older_object_or_of_data_is_not_deleted(resource: str, is_ne
         (None, value("configmaps", managers=["team", "ci"]), "team changed it too"),
         (value("configmaps"), value("configmaps", managers=["kube-controller-manager"]), "Kubernetes maintains it"),
         (value("persistentvolumes"), value("persistentvolumes", managers=["ci"]), "its disk may be"),
+        (None, value("etcdbackups.externaletcd.io", managers=["ci"]), "can destroy data"),
         (value("nodes"), value("nodes", managers=["ci"]), "Kubernetes maintains it"),
         (
             value("deployments", managers=["kubectl/scale"], spec={"replicas": 3}),
@@ -73,13 +72,6 @@ def test_autoscaled_replicas_and_the_live_owner_are_kept() -> None:
     live = value("deployments", managers=["kube-controller-manager/scale"], spec={"replicas": 9, "paused": True})
     body = build_replacement(earlier, live)
     assert (body["spec"], body["metadata"]["ownerReferences"]) == ({"replicas": 9, "paused": False}, [])
-
-
-def test_store_without_the_last_minutes_is_refused() -> None:
-    now = datetime.now(UTC)
-    check_recent(now - timedelta(seconds=20), 7, now)
-    with pytest.raises(CommandError, match="pass --until 7"):
-        check_recent(now - timedelta(minutes=3), 7, now)
 
 
 def test_preview_of_a_restore_counts_from_the_present_to_the_point() -> None:

@@ -13,7 +13,7 @@ from typing import BinaryIO, Final, TypeVar
 
 from pydantic import TypeAdapter
 
-from etcd_operator.agent.catalog.selection import find_point
+from etcd_operator.agent.catalog.selection import find_point, wait_for_next_segment
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
 from etcd_operator.agent.history.counting import WriteClassifier
@@ -203,7 +203,8 @@ class _Reader:
         _send(self._position(point))
 
     async def _send_differences(self) -> None:
-        await self._wait_for_recent_writes()
+        started = datetime.now(UTC).replace(microsecond=0)
+        await self._wait_for_recent_writes(started)
         start, end = await self._find_point(), await self._find_end()
         reading = (self.keys, self.folder, self.progress)
         async with AsyncExitStack() as files:
@@ -222,21 +223,21 @@ class _Reader:
             for write in chain.from_iterable(map(self.keys.find_system_namespaces, (before, after))):
                 _send(write)
         _send(self._position(start))
-        _send(self._position(replace(end, note=sentences(end.note, unmatched)), self.task.until))
+        position = self._position(end, self.task.until)
+        _send(replace(position, note=sentences(end.note, unmatched), is_current=end.time >= started))
 
-    async def _wait_for_recent_writes(self) -> None:
-        """The last point must not precede the first. Otherwise, a recorder that has stopped is not waited for long."""
-        started = now = datetime.now(UTC)
-        query = self.task.query
-
-        def is_due(time: datetime | None) -> bool:
-            return time is not None and time <= now and is_in_next_segment(time, query.part_of(self.catalog), now)
-
-        while is_due(query.target.time) or (
-            self.task.waits_for_segment and is_due(started.replace(microsecond=0)) and now < started + _SEGMENT_WAIT
-        ):
-            await asyncio.sleep(1)
-            self.catalog, now = await read_catalog(self.store, self.listing), datetime.now(UTC)
+    async def _wait_for_recent_writes(self, started: datetime) -> None:
+        """Wait for the first point. While the recorder is active, also wait for the writes before the command."""
+        query, time = self.task.query, self.task.query.target.time
+        while True:
+            catalog, now = query.part_of(self.catalog), datetime.now(UTC)
+            if time and time <= now and is_in_next_segment(time, catalog, now):
+                await wait_for_next_segment()
+            elif self.task.until == Target() and now - _SEGMENT_WAIT < catalog.recorded_until < started:
+                await asyncio.sleep(1)
+            else:
+                return
+            self.catalog = await read_catalog(self.store, self.listing)
 
     async def _find_end(self) -> Point:
         query = replace(self.task.query, name="", target=self.task.until)

@@ -56,8 +56,7 @@ def describe_unknown_types(references: Iterable[str]) -> str:
     """Name the types of these resolved references that are neither built in nor have a CRD, or return ""."""
     types = sorted({reference.partition("/")[0] for reference in references})
     unknown = [name for name in types if "." not in name and not is_built_in_type(name)]
-    advice = "With --local or --from-file, omit the name of the cluster."
-    return f"The data has no type {list_names(unknown)}. {advice}" if unknown else ""
+    return f"The data has no type {list_names(unknown)}." if unknown else ""
 
 
 class KeyFilter:

@@ -39,7 +39,6 @@ class ReadTask:
         since: The start of the period, or None for an hour before its end. Writes begin earlier, at a base backup,
             but one before the period is left out if another put before the period replaces it.
         until: The second point of the differences. The default is the last one.
-        waits_for_segment: The last point includes the writes up to the start of the command, if they arrive soon.
         skips_heartbeats: Leases and Events are left out, unless the selection has a type.
         store_command: If set, the store is read through this command. See `agent.history.remote_store`.
         known_prefixes: Key prefixes that API servers are known to use, each with a final slash.
@@ -52,7 +51,6 @@ class ReadTask:
     selection: Selection = field(default_factory=Selection)
     since: datetime | None = None
     until: Target = field(default_factory=Target)
-    waits_for_segment: bool = False
     skips_heartbeats: bool = False
     store_command: tuple[str, ...] = ()
     known_prefixes: tuple[str, ...] = ()
@@ -110,6 +108,7 @@ class Position(_Message):
         note: See `Point.note`.
         base: The name of the point's base backup.
         keys: The number of keys, if a gap follows or precedes the point and it is known.
+        is_current: For differences, the point has all writes from before the command.
         is_before_window: The store has no segment of the timeline up to this point, as after they have expired.
     """
 
@@ -124,6 +123,7 @@ class Position(_Message):
     note: str = ""
     base: str = ""
     keys: int | None = None
+    is_current: bool = False
     is_before_window: bool = False
 
 

@@ -11,7 +11,7 @@ from typing import Final, Literal
 from etcd_operator.core.history.protocol import Gap, Message, Position, Write
 from etcd_operator.core.keyspace.layout import Location, printable
 from etcd_operator.core.keyspace.selection import Selection
-from kubectl_etcd.model.past.filters import Filters, find_managers
+from kubectl_etcd.model.past.filters import Filters, LeftOut, find_managers
 from kubectl_etcd.model.past.values import Value, hide_secret, is_same_state, without_bookkeeping
 from kubectl_etcd.model.yaml_output import to_yaml
 
@@ -59,6 +59,7 @@ class ChangeTracker:
     ) -> None:
         self.has_diffs = has_diffs
         self.filters = filters or Filters()
+        self.left_out = LeftOut()
         self.selection = Selection()
         self.first_change: Change | None = None
         self.start: Position | None = None
@@ -115,7 +116,7 @@ class ChangeTracker:
         if not self._is_in_period(write.time):
             return
         after = None if write.value is None else Value.of(write)
-        if (before or after) and not self.filters.passes(before, after):
+        if (before or after) and not self.filters.passes(before, after, self.left_out):
             return
         change = self._describe_put(before, after) if after else self._describe_deletion(write, before)
         if change is None:

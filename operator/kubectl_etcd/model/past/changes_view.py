@@ -16,7 +16,6 @@ from etcd_operator.core.store.windows import describe_revisions
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import relative, table
 from kubectl_etcd.model.past.changes import Change, ChangeTracker
-from kubectl_etcd.model.past.filters import NO_DELETIONS_NOTE
 from kubectl_etcd.model.past.values import SECRETS_NOTE, exact_field
 
 ACTION_STYLES = {"Created": "bold green", "Updated": "bold yellow", "Deleted": "bold red", "Existing": "bold"}
@@ -115,7 +114,7 @@ def describe_result(tracker: ChangeTracker, now: datetime) -> str:
         note,
         f"Hidden: {hidden} of only the status or managedFields. Pass --show-all." if tracker.hidden_count else "",
         SECRETS_NOTE if tracker.has_hidden_secret and last and tracker.has_diffs else "",
-        NO_DELETIONS_NOTE if tracker.filters.field_manager else "",
+        tracker.left_out.describe(),
         "This is not an audit log: clients name their own field managers." if last and last.value.is_object else "",
     ]
     if tracker.first_change and not tracker.has_diffs:

@@ -129,14 +129,14 @@ def comparison_document(comparison: Comparison, lines: Sequence[str]) -> Manifes
 
 
 def describe_restore(comparisons: Iterable[Comparison]) -> str:
-    """Say what returning to the first point does."""
+    """Say what returning to the first point does, or return "" if it does nothing."""
     actions, scopes, noun = Counter[str](), Counter[str](), "object"
     for comparison in comparisons:
         actions[comparison.action] += 1
         scopes[comparison.value.scope] += 1
         noun = noun if comparison.value.is_object else "key"
     if not actions:
-        return "nothing will change, apart from any status, Leases and Events."
+        return ""
     names = [f"{scope} ({count})" for scope, count in scopes.most_common() if scope]
     namespaces = f" Namespaces: {list_names(names)}." if names else ""
     return (

@@ -1,13 +1,14 @@
 """Narrows a selection by what is in the objects: their labels and their field managers."""
 
 import re
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from etcd_operator.core.keyspace.layout import printable
+from etcd_operator.core.problem import list_names
 from kubectl_etcd.model.past.values import Value, mapping
 
-NO_DELETIONS_NOTE: Final = "Deletions are not listed, because they have no field manager."
 _REQUIREMENT: Final = re.compile(
     r"\s*(?:!\s*(?P<absent>[\w./-]+)|(?P<label>[\w./-]+)"
     r"(?:\s*(?P<sign>==?|!=)\s*(?P<value>[\w.-]*)|\s+(?P<word>in|notin)\s*\((?P<values>[\w.,\s-]*)\))?)\s*",
@@ -36,6 +37,17 @@ def parse_label_selector(text: str) -> tuple[Requirement, ...]:
     return tuple(requirements)
 
 
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """The numbers of changes by other field managers. A deletion has none, and neither has the removal of a field."""
+
+    counts: Counter[str] = field(default_factory=Counter)
+
+    def describe(self) -> str:
+        names = list_names([f"{count} by {name}" for name, count in self.counts.most_common()])
+        return f"Left out the changes of other field managers: {names}." if self.counts else ""
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Filters:
     """The values of --selector and --field-manager. An unreadable object passes, so that its problem is shown."""
@@ -54,13 +66,16 @@ class Filters:
             for label, values, is_negated in self.labels
         )
 
-    def passes(self, before: Value | None, after: Value | None) -> bool:
-        """Whether a change passes both filters. A deletion has no field manager."""
+    def passes(self, before: Value | None, after: Value | None, left_out: LeftOut) -> bool:
+        """Whether a change passes both filters. If only its field manager does not, it is added to `left_out`."""
         if not self.has_labels(before, after):
             return False
         if not self.field_manager or (after and not after.is_readable):
             return True
-        return after is not None and self.field_manager in find_managers(before, after, with_status=True)
+        managers = find_managers(before, after, with_status=True) if after else []
+        if self.field_manager not in managers:
+            left_out.counts[managers[-1] if managers else "an unknown one"] += 1
+        return self.field_manager in managers
 
 
 def find_managers(before: Value | None, after: Value, *, with_status: bool = False) -> list[str]:

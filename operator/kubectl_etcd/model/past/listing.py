@@ -85,7 +85,8 @@ def check_matches(selection: Selection, writes: Sequence[Write], left_out: str =
             raise CommandError(f"The namespaces {namespaces} each have {reference}. Choose with --kube-namespace.")
     if not writes:
         unmatched = describe_unmatched(selection, {})
-        raise CommandError(left_out or sentences("No key matches at this point.", unmatched, NO_MATCH_ADVICE))
+        scope = f" in namespace {list_names(selection.namespaces)}" if selection.namespaces else ""
+        raise CommandError(left_out or sentences(f"No key matches at this point{scope}.", unmatched, NO_MATCH_ADVICE))
 
 
 def value_document(value: Value) -> Manifest:

@@ -3,21 +3,18 @@
 from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import quote
 
 from etcd_operator.core.history.keys import is_match
 from etcd_operator.core.keyrestore.resources import Returns, decision_for, is_custom
 from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, NAMESPACES, VOLUMES, Location, name_of, printable
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import GROUP, Manifest
 from etcd_operator.core.problem import list_names
 from kubectl_etcd.errors import CommandError
-from kubectl_etcd.model.formats import moment
 from kubectl_etcd.model.past.differences import Comparison
 from kubectl_etcd.model.past.values import CONTROLLER_ANNOTATIONS, Value, mapping, without
 
-_NEVER_DELETED: Final = (NAMESPACES, CRDS, CLAIMS, VOLUMES)
 #: These objects are reverted only if the user names them.
 _RISKS: Final = {
     "endpoints": "its earlier addresses may belong to other pods.",
@@ -29,8 +26,6 @@ _RISKS: Final = {
 }
 #: They are written last, so that their new pods find the reverted ConfigMaps and Secrets.
 _WORKLOADS: Final = ("cronjobs", "daemonsets", "deployments", "jobs", "pods", "replicasets", "statefulsets")
-#: By default, a recorder stores a segment every ten seconds.
-_MAX_LAG: Final = timedelta(minutes=1)
 _CONTROLLER_MANAGER: Final = "kube-controller-manager"
 #: `kubectl rollout restart` sets it in the pod template. Its earlier value would restart the pods again.
 _RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
@@ -112,11 +107,16 @@ def find_obstacle(comparison: Comparison, rules: Rules) -> str:
 
 
 def _find_obstacle_to_deletion(resource: str, rules: Rules) -> str:
-    if resource in _NEVER_DELETED:
+    if _holds_data(resource):
         return "it is new, but its deletion can destroy data."
     if resource == "endpoints":
         return "Kubernetes maintains it."
     return "" if rules.deletes_created else "it is new. To delete it, pass --delete-created."
+
+
+def _holds_data(resource: str) -> bool:
+    """The operator's own objects stand for backups and volumes."""
+    return resource in (NAMESPACES, CRDS, CLAIMS, VOLUMES) or resource.endswith(f".{GROUP}")
 
 
 def find_dependent(owner: Value, comparisons: Sequence[Comparison]) -> str:
@@ -128,7 +128,7 @@ def find_dependent(owner: Value, comparisons: Sequence[Comparison]) -> str:
     doomed, remaining = {owner.metadata["uid"]}, [item for item in comparisons if item.after]
     while dependents := [item for item in remaining if not doomed.isdisjoint(item.owner_uids)]:
         for item in dependents:
-            if item.before or location_of(item.value).resource in _NEVER_DELETED:
+            if item.before or _holds_data(location_of(item.value).resource):
                 return f"it is new, but its deletion would also delete {item.value.name}."
         remaining = [item for item in remaining if doomed.isdisjoint(item.owner_uids)]
         doomed |= {item.value.metadata.get("uid") for item in dependents}
@@ -154,15 +154,6 @@ def check_selection(comparisons: Sequence[Comparison], rules: Rules) -> None:
         raise CommandError(
             f"Nothing was changed, because these changed objects cannot be read: {names}. {needed[0].problem} "
             "To revert only the others, pass --exclude with the type."
-        )
-
-
-def check_recent(end: datetime, revision: int, now: datetime) -> None:
-    """Raise `CommandError` if the store lacks the latest writes, so that a revert could miss some objects."""
-    if now - end > _MAX_LAG:
-        raise CommandError(
-            f"The latest point in the store is from {moment(end, now)}, so later changes would be missed. Take a "
-            f"backup with kubectl etcd backup. To revert only the changes up to that point, pass --until {revision}."
         )
 
 
