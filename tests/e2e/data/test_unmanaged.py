@@ -1,7 +1,8 @@
 """Backs up and restores an etcd that the operator does not run, with the commands of the two guides.
 
-The tests of each etcd share it, and run in order. Those for kubeadm use a second cluster (`unmanaged`) with three
-stacked control planes and its own operator. With `E2E_KEEP_GUEST=1`, that cluster remains for inspection.
+The tests of each etcd share it, and each can run alone. The last one reinstalls it. Those for kubeadm use a second
+cluster (`unmanaged`) with three stacked control planes and its own operator. With `E2E_KEEP_GUEST=1`, that cluster
+remains for inspection.
 """
 
 import base64
@@ -17,7 +18,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -53,7 +54,7 @@ SETTINGS = {f"/app/settings/{number}" for number in range(10)}
 
 
 @pytest.fixture(scope="module")
-def plain(
+def plain_namespace(
     installed: Cluster,
     local: LocalCluster,
     s3: S3Server,
@@ -103,7 +104,10 @@ def signal_container(local: LocalCluster, pod: kube.Manifest, signal: str) -> No
     assert result.returncode == 0, result.stderr
 
 
-def test_plain_etcd_is_recorded(plain: Unmanaged) -> None:
+@pytest.fixture(scope="module")
+def plain(plain_namespace: Unmanaged) -> Unmanaged:
+    """An etcd whose continuous backup has started without a write to it."""
+    plain = plain_namespace
     plain.prepare_namespace()
     anonymous = chart_etcd.deploy(plain.cluster, plain.namespace)
     for key in SETTINGS:
@@ -117,6 +121,7 @@ def test_plain_etcd_is_recorded(plain: Unmanaged) -> None:
     plain.schedule_backups()
     plain.check_backups()
     assert root.json("get", "/")["header"]["revision"] == revision, "The backup has written to etcd."
+    return plain
 
 
 def test_plain_etcd_is_recorded_through_a_kill_and_a_compaction(plain: Unmanaged, local: LocalCluster) -> None:
@@ -247,13 +252,18 @@ spec:
 
 
 @dataclass(kw_only=True, slots=True)
-class Journey:
-    """What later tests need to know from earlier ones."""
+class Start:
+    """The guest's etcd when its continuous backup started.
 
-    first_cluster_id: str = ""
-    first_timeline: str = ""
-    #: The files that the store had when etcd was destroyed. It is set once the control plane is back.
-    files_at_loss: set[str] = field(default_factory=set)
+    Attributes:
+        processes, writes: The results of `control_plane_processes` and `count_idle_writes`, before and after that.
+        checked_until: The end of the operator's log that has been checked for programming errors.
+    """
+
+    status: kube.Manifest
+    processes: tuple[dict[str, str], dict[str, str]]
+    writes: tuple[tuple[float, Counter[str]], tuple[float, Counter[str]]]
+    checked_until: datetime
 
 
 @pytest.fixture(scope="module")
@@ -283,17 +293,12 @@ def stacked(guest: Guest, s3: S3Server, tmp_path_factory: pytest.TempPathFactory
     unmanaged.operator_logs.close()
 
 
-@pytest.fixture(scope="module")
-def journey() -> Journey:
-    return Journey()
-
-
 @pytest.fixture
-def host(stacked: Unmanaged) -> Iterator[Unmanaged]:
-    """The guest's own etcd. A programming error of the guest's operator fails the test."""
-    started_at = datetime.now(UTC)
+def host(stacked: Unmanaged, start: Start) -> Iterator[Unmanaged]:
+    """The guest's own etcd, with continuous backup. A programming error of the guest's operator fails the test."""
     yield stacked
-    tracebacks = stacked.operator_logs.find_programming_errors(since=started_at)
+    tracebacks = stacked.operator_logs.find_programming_errors(since=start.checked_until)
+    start.checked_until = datetime.now(UTC)
     assert not tracebacks, "\n\n".join(tracebacks)
 
 
@@ -449,24 +454,32 @@ def restore_control_plane(host: Unmanaged, guest: Guest) -> None:
     run_on_all_nodes(guest, "until kubectl --server=https://127.0.0.1:6443 get --raw /readyz; do sleep 1; done")
 
 
-def test_kubeadm_window_opens_without_restarts_or_more_writes(host: Unmanaged, guest: Guest, journey: Journey) -> None:
+@pytest.fixture(scope="module")
+def start(stacked: Unmanaged, guest: Guest) -> Start:
+    started_at, processes = datetime.now(UTC), control_plane_processes(guest)
+    write_marker(stacked.cluster, "first-installation")
+    writes = count_idle_writes(guest)
+
+    describe_etcd(stacked, guest)
+    stacked.schedule_backups()
+    stacked.check_backups()
+    status = stacked.status()
+    record_marker(stacked, "first-write")  # Meanwhile, the pods of the store check and the base backup are removed.
+    return Start(
+        status=status,
+        writes=(writes, count_idle_writes(guest)),
+        processes=(processes, control_plane_processes(guest)),
+        checked_until=started_at,
+    )
+
+
+@pytest.mark.usefixtures("host")
+def test_kubeadm_window_opens_without_restarts_or_more_writes(start: Start) -> None:
     """Both rates include the renewals of the operator's Lease."""
-    processes = control_plane_processes(guest)
-    write_marker(host.cluster, "first-installation")
-    rate_before, writes_before = count_idle_writes(guest)
-
-    describe_etcd(host, guest)
-    host.schedule_backups()
-    host.check_backups()
-    status = host.status()
-    journey.first_cluster_id = status["clusterID"]
-    journey.first_timeline = status["timelineID"]
-    assert (status["phase"], status["quorum"]) == ("Ready", "3/3"), status["message"]
-
-    record_marker(host, "first-write")  # Meanwhile, the pods of the store check and the base backup are removed.
-    rate, writes = count_idle_writes(guest)
+    assert (start.status["phase"], start.status["quorum"]) == ("Ready", "3/3"), start.status["message"]
+    (rate_before, writes_before), (rate, writes) = start.writes
     print(f"Revisions per second: {rate_before:.2f} before, and {rate:.2f} with continuous backup")
-    assert control_plane_processes(guest) == processes
+    assert start.processes[1] == start.processes[0]
     assert rate <= 1.25 * rate_before, f"Additional writes: {(writes - writes_before).most_common(20)}"
     own_writes = Counter({key: count for key, count in writes.items() if key.startswith("/registry/externaletcd.io/")})
     assert own_writes.total() <= 2, own_writes  # The database can have grown by a tenth.
@@ -515,7 +528,9 @@ def test_kubeadm_recording_survives_a_renewal_a_killed_member_and_compactions(ho
     assert "are not recorded" not in log
 
 
-def test_kubeadm_cluster_returns_from_the_bucket(host: Unmanaged, guest: Guest, journey: Journey) -> None:
+def test_kubeadm_cluster_returns_from_the_bucket_and_is_recorded_again(
+    host: Unmanaged, guest: Guest, start: Start
+) -> None:
     host.wait_for_window()
     host.patch_schedule(retention={"keepLast": 1, "maxAge": None})
     host.cluster.apply(SHOP)
@@ -528,7 +543,6 @@ def test_kubeadm_cluster_returns_from_the_bucket(host: Unmanaged, guest: Guest, 
     assert len(required) >= 10
 
     restore_control_plane(host, guest)
-    journey.files_at_loss = files
     restored = {item["metadata"]["name"] for item in host.cluster.list("configmaps", "default")}
     assert not required - restored, f"{len(required - restored)} of {len(required)} writes are missing."
     last_write_at = max(at for name, at in acknowledged.items() if name in restored)
@@ -538,12 +552,12 @@ def test_kubeadm_cluster_returns_from_the_bucket(host: Unmanaged, guest: Guest, 
     host.cluster.kubectl("-n", "shop", "scale", "deployment/web", "--replicas=2")
     wait_for_shop(host.cluster, replicas=2)
     assert shop_uids(host.cluster) == uids
+    check_one_command_settles_the_history(host, start.status["timelineID"], files)
 
 
-def test_kubeadm_recording_resumes_and_one_command_settles_the_history(host: Unmanaged, journey: Journey) -> None:
+def check_one_command_settles_the_history(host: Unmanaged, lost_timeline: str, files_at_loss: set[str]) -> None:
     """With `keepLast: 1`, each scheduled backup would let all earlier ones expire."""
-    assert journey.files_at_loss, "The previous test must restore the control plane."
-    timeline = host.wait_for_window(other_than=journey.first_timeline)["clusterID"]
+    timeline = host.wait_for_window(other_than=lost_timeline)["clusterID"]
     host.wait_until_retention_is_paused()
 
     earlier = {backup["metadata"]["name"] for backup in host.cluster.list("etcdbackups", NAMESPACE)}
@@ -556,7 +570,7 @@ def test_kubeadm_recording_resumes_and_one_command_settles_the_history(host: Unm
         what="two scheduled backups",
     )
     host.patch_schedule(schedule="@yearly", retention={"keepLast": None, "maxAge": "336h"})
-    assert not journey.files_at_loss - host.stored_files(), "Files have expired before the acceptance."
+    assert not files_at_loss - host.stored_files(), "Files have expired before the acceptance."
 
     host.accept()
     record_marker(host, "after-restore")
@@ -564,9 +578,8 @@ def test_kubeadm_recording_resumes_and_one_command_settles_the_history(host: Unm
 
 
 def test_kubeadm_reinstall_does_not_merge_the_histories(
-    host: Unmanaged, guest: Guest, journey: Journey, tmp_path_factory: pytest.TempPathFactory
+    host: Unmanaged, guest: Guest, start: Start, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    assert journey.first_cluster_id, "The first test must start the continuous backup."
     host.operator_logs.close()
     reinstall_kubernetes(guest)
     files = host.stored_files()
@@ -576,10 +589,10 @@ def test_kubeadm_reinstall_does_not_merge_the_histories(
     write_marker(host.cluster, "second-installation")
 
     describe_etcd(host, guest)
-    assert host.status()["clusterID"] == journey.first_cluster_id
+    assert host.status()["clusterID"] == start.status["clusterID"]
     host.schedule_backups(until="Degraded")
     timeline = host.wait_for_window()["clusterID"]
-    assert timeline != journey.first_timeline
+    assert timeline != start.status["timelineID"]
     host.wait_until_retention_is_paused()
 
     points = host.offered_points()

@@ -1,8 +1,8 @@
 """Moves a kubeadm cluster with three stacked control planes to an EtcdCluster.
 
-The commands are those of docs/content/how-to/migrate.md. The tests use a second cluster (`stacked`), and the
-last two depend on the completed migration. With `E2E_KEEP_GUEST=1`, that cluster remains, and the next run reuses it
-if it still runs on its stacked etcd.
+The commands are those of docs/content/how-to/migrate.md. The tests use a second cluster (`stacked`), and each
+can run alone. The last one migrates it for good. With `E2E_KEEP_GUEST=1`, that cluster remains, and the next run
+reuses it if it still runs on its stacked etcd.
 """
 
 import os
@@ -80,7 +80,7 @@ def attempt(etcd: Etcd, local: LocalCluster) -> Iterator[Migration]:
     etcd.cluster.wait_until_gone("apiserverbindings", etcd.namespace, name=opened.name)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def migration(etcd: Etcd, guest: Guest, local: LocalCluster) -> Iterator[Migration]:
     with open_migration(etcd.cluster, local, namespace=etcd.namespace, name="move", target=etcd.name) as opened:
         yield opened
@@ -189,7 +189,7 @@ def test_node_failure_before_the_target_opens_cancels(attempt: Migration, etcd: 
     assert FAILING_NODE in status["attempt"]["cancellation"]["message"]
 
 
-def test_migration_survives_operator_crashes(
+def test_migration_survives_operator_crashes_and_retires_the_source(
     migration: Migration, etcd: Etcd, guest: Guest, local: LocalCluster
 ) -> None:
     wait_until_exposed(etcd)
@@ -218,10 +218,12 @@ def test_migration_survives_operator_crashes(
     guest.cluster.kubectl("-n", "default", "scale", "deployment/workload", "--replicas=3")
     wait_for_workload(guest)
     assert workload_containers(guest) > containers
+    check_retiring_stops_the_stacked_etcd_and_keeps_its_data(migration, etcd, guest)
+    check_manifests_from_kubeadm_keep_the_external_etcd(migration, etcd, guest)
 
 
-def test_retiring_stops_the_stacked_etcd_and_keeps_its_data(migration: Migration, etcd: Etcd, guest: Guest) -> None:
-    assert migration.status()["phase"] == "Completed", "The previous test must pass."
+def check_retiring_stops_the_stacked_etcd_and_keeps_its_data(migration: Migration, etcd: Etcd, guest: Guest) -> None:
+    assert migration.status()["phase"] == "Completed"
     assert all((node.kubernetes / "manifests" / "etcd.yaml").exists() for node in guest.local.nodes)
     with ApiLoad(cluster=guest.cluster) as load:
         migration.run("retire", "--yes")
@@ -236,7 +238,7 @@ def test_retiring_stops_the_stacked_etcd_and_keeps_its_data(migration: Migration
     Binding(cluster=etcd.cluster, namespace=etcd.namespace, name=migration.name).wait_reason("Bound")
 
 
-def test_manifests_from_kubeadm_keep_the_external_etcd(migration: Migration, etcd: Etcd, guest: Guest) -> None:
+def check_manifests_from_kubeadm_keep_the_external_etcd(migration: Migration, etcd: Etcd, guest: Guest) -> None:
     """`kubeadm upgrade` and `kubeadm join` generate the same manifests from the same ConfigMap."""
     configuration = yaml.safe_load(cluster_configuration(guest))
     assert configuration["etcd"].keys() == {"external"}
