@@ -59,7 +59,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
             if isinstance(value, Migration | Guest | Unmanaged):
                 report.sections.append((f"What happened to the {name}", value.report()))
         if "shared_cluster" in fixtures:
-            fixtures["shared_cluster"].mark_failed()
+            fixtures["shared_cluster"].discard()
     return report
 
 
@@ -161,6 +161,13 @@ def shared_cluster(installed: kube.Cluster, shared_spec: kube.Manifest) -> Itera
 def shared(cluster: kube.Cluster, shared_cluster: SharedCluster) -> Etcd:
     """The EtcdCluster that the tests of this file share. See `e2e.framework.shared_cluster`."""
     return shared_cluster.acquire()
+
+
+@pytest.fixture
+def discard_shared(shared_cluster: SharedCluster) -> Iterator[None]:
+    """Give the next test a new `shared` cluster, because it could not work with the changes of this test."""
+    yield
+    shared_cluster.discard()
 
 
 @pytest.fixture(scope="module")

@@ -9,9 +9,11 @@ import pytest
 
 from devtools.hosted import CONTROLLERS, LABELS, NAME, HostedApiServer
 from e2e.access.helpers import PROXY, ROLLOUT_TIMEOUT_SECONDS, binding_of, etcd_of
-from e2e.framework.cluster import OPERATOR, Cluster, Etcd, Manifest, fresh_namespace, suspend_operator
+from e2e.framework.cluster import OPERATOR, Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod, suspend_operator
 from e2e.framework.hosted import Binding, all_use_servers
 from e2e.framework.hosted_workload import run_workload
+from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNOTATION
+from etcd_operator.core.pki.inspection import ca_bundle_digest
 
 TLS = {"client": {"rotationGracePeriod": "20s"}}
 #: Field manager of the tests' requests.
@@ -130,6 +132,7 @@ def test_rotated_ca_reaches_all_api_servers(hosted: HostedApiServer) -> None:
         rotate(hosted)
     workload.check()
     workload.elections.check_leaders_unchanged()
+    wait_old_ca_dropped(hosted)
 
 
 def rotate(hosted: HostedApiServer) -> None:
@@ -143,6 +146,24 @@ def rotate(hosted: HostedApiServer) -> None:
     binding_of(hosted).wait_reason("Updating")
     binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
     etcd.wait_reconciled(timeout=ROLLOUT_TIMEOUT_SECONDS)
+
+
+def wait_old_ca_dropped(hosted: HostedApiServer) -> None:
+    """Wait for the rollout that follows a rotation, when the old CA leaves the client Secret."""
+    digest = ca_bundle_digest(etcd_of(hosted).secret("client")["ca.crt"])
+
+    def is_current(pod: Manifest) -> bool:
+        return is_ready_pod(pod) and pod["metadata"].get("annotations", {}).get(CA_DIGEST_ANNOTATION) == digest
+
+    hosted.cluster.wait_for(
+        lambda pods: bool(pods) and all(map(is_current, pods.values())),
+        "pods",
+        hosted.namespace,
+        labels=LABELS,
+        what="all API servers have the current CA bundle",
+        timeout=ROLLOUT_TIMEOUT_SECONDS,
+    )
+    binding_of(hosted).wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
 
 
 def annotate(etcd: Etcd, what: str) -> None:
@@ -194,6 +215,7 @@ class TestMembersMode:
             rotate(hosted)
         workload.check()
         workload.elections.check_leaders_unchanged()
+        wait_old_ca_dropped(hosted)
 
     def test_api_servers_follow_scaling(self, hosted: HostedApiServer) -> None:
         ensure_endpoints(hosted, "Members")
@@ -204,6 +226,7 @@ class TestMembersMode:
         workload.check()
         workload.elections.check_leaders_unchanged()
         assert "kept" in hosted.names()
+        etcd_of(hosted).wait_reconciled()
 
     def test_switch_to_the_proxy_loses_no_writes(self, hosted: HostedApiServer) -> None:
         check_switch(hosted, "Members", "Proxy")
@@ -236,6 +259,7 @@ def test_drift_is_corrected_and_repeated_drift_is_reported(hosted: HostedApiServ
         fields="involvedObject.kind=ApiServerBinding,reason=DriftCorrected",
         what="DriftCorrected event",
     )
+    binding.wait_reason("Bound", timeout=ROLLOUT_TIMEOUT_SECONDS)
 
 
 @pytest.mark.slow

@@ -1,6 +1,6 @@
 """kubeadm's external etcd topology on an EtcdCluster, with static-pod API servers bound in Members and Proxy mode.
 
-The tests use a second cluster (`tenant`), which is removed at the end. Each test depends on the previous ones.
+The tests use a second cluster (`tenant`), which is removed at the end. It lasts as long as the shared EtcdCluster.
 """
 
 import os
@@ -16,7 +16,8 @@ from devtools.kube import is_ready_pod
 from devtools.project import ROOT
 from devtools.s3_server import S3Server
 from e2e.framework.backups import apply_backup, apply_s3_secrets, s3_store, wait_backup_state
-from e2e.framework.cluster import Cluster, Etcd, Manifest, fresh_namespace, kill_operator
+from e2e.framework.cluster import Etcd, Manifest, fresh_namespace, kill_operator
+from e2e.framework.shared_cluster import SharedCluster
 from e2e.framework.tenant import Tenant
 from localcluster import cluster as localcluster
 from support.docs import code_blocks
@@ -41,26 +42,43 @@ table inet fault {{
 
 
 @pytest.fixture(scope="module")
-def etcd(installed: Cluster) -> Iterator[Etcd]:
-    """An EtcdCluster whose proxy and members are exposed through NodePorts."""
-    with fresh_namespace(installed) as namespace:
-        etcd_cluster = Etcd(cluster=installed, namespace=namespace, name="a")
-        etcd_cluster.apply(**SPEC)
-        etcd_cluster.wait_available()
-        etcd_cluster.wait(
-            lambda observed: len(external_addresses(observed)) == 3, what="all members have an external address"
-        )
-        yield etcd_cluster
+def shared_spec() -> Manifest:
+    return SPEC
+
+
+@pytest.fixture
+def etcd(shared: Etcd) -> Etcd:
+    """The shared cluster, whose proxy and members are exposed through NodePorts."""
+    shared.wait(lambda observed: len(external_addresses(observed)) == 3, what="all members have an external address")
+    return shared
 
 
 @pytest.fixture(scope="module")
-def tenant(etcd: Etcd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tenant]:
-    """A cluster whose three API servers were set up on the EtcdCluster by following the documentation."""
+def tenants(shared_cluster: SharedCluster) -> Iterator[dict[str, Tenant]]:
+    """The tenant of each shared cluster, by its namespace. Only the latest exists, and it is removed first."""
+    yield {}
     localcluster.remove(NAME)
-    try:
-        yield Tenant.up(NAME, etcd, tmp_path_factory.mktemp("tenant"))
-    finally:
+
+
+@pytest.fixture
+def tenant(etcd: Etcd, tenants: dict[str, Tenant], tmp_path_factory: pytest.TempPathFactory) -> Tenant:
+    """A cluster whose three API servers were set up on the EtcdCluster by following the documentation.
+
+    The Secret `admin` has its kubeconfig. An earlier test may have bound it in either mode.
+    """
+    if etcd.namespace not in tenants:
         localcluster.remove(NAME)
+        created = Tenant.up(NAME, etcd, tmp_path_factory.mktemp("tenant"))
+        etcd.cluster.apply(
+            {
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": {"name": "admin", "namespace": etcd.namespace},
+                "stringData": {"kubeconfig": created.local.kubeconfig.read_text()},
+            }
+        )
+        tenants[etcd.namespace] = created
+    return tenants[etcd.namespace]
 
 
 def external_addresses(observed: Manifest) -> list[str]:
@@ -101,6 +119,14 @@ def wait_reason(etcd: Etcd, reason: str, servers: list[str] | None = None, *, na
     return bound_condition(observed)
 
 
+def ensure_bound(etcd: Etcd, endpoints: str) -> None:
+    """Bind the API servers in this mode, and wait until all of them use it."""
+    observed = etcd.get()
+    servers = external_addresses(observed) if endpoints == "Members" else observed["status"]["endpoints"]["external"]
+    bind(etcd, endpoints=endpoints)
+    wait_reason(etcd, "Bound", servers)
+
+
 def scale_and_get_addresses(etcd: Etcd, members: int) -> list[str]:
     """Scale the cluster, and return the members' external addresses."""
     etcd.apply(members=members, **SPEC)
@@ -129,14 +155,8 @@ def test_kubeadm_cluster_tolerates_member_failures(etcd: Etcd, tenant: Tenant) -
 
 
 def test_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
-    etcd.cluster.apply(
-        {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": {"name": "admin", "namespace": etcd.namespace},
-            "stringData": {"kubeconfig": tenant.local.kubeconfig.read_text()},
-        }
-    )
+    if etcd.cluster.get("apiserverbindings", etcd.namespace, NAME):
+        ensure_bound(etcd, "Proxy")  # Without a binding, the API servers use the proxy too.
     before = tenant.arguments()
     with tenant.under_write_load(), tenant.expect_timely_failover():
         bind(etcd, endpoints="Members")
@@ -155,6 +175,7 @@ def test_api_servers_use_every_member(etcd: Etcd, tenant: Tenant) -> None:
 
 
 def test_api_servers_follow_scaling(etcd: Etcd, tenant: Tenant) -> None:
+    ensure_bound(etcd, "Members")
     with tenant.under_write_load():
         for count in (5, 3):
             wait_reason(etcd, "Bound", scale_and_get_addresses(etcd, count))
@@ -162,6 +183,7 @@ def test_api_servers_follow_scaling(etcd: Etcd, tenant: Tenant) -> None:
 
 
 def test_unready_api_server_is_rolled_back_while_others_serve(etcd: Etcd, tenant: Tenant) -> None:
+    ensure_bound(etcd, "Members")
     servers, original = etcd.get()["status"]["endpoints"]["external"], tenant.arguments()
     port = servers[0].rpartition(":")[2]
     fault = FIREWALL.format(port=port)
@@ -190,6 +212,7 @@ def test_unready_api_server_is_rolled_back_while_others_serve(etcd: Etcd, tenant
 
 
 def test_renewed_certificate_reaches_nodes_without_restart(etcd: Etcd, tenant: Tenant) -> None:
+    ensure_bound(etcd, "Proxy")
     path = "/etc/kubernetes/pki/external-etcd/tls.crt"
     before = {name: tenant.local.exec(name, ["cat", path]).stdout for name in NODES}
     started = tenant.local.exec(NODES[0], ["pgrep", "-o", "kube-apiserver"]).stdout
@@ -208,6 +231,7 @@ def test_renewed_certificate_reaches_nodes_without_restart(etcd: Etcd, tenant: T
 
 
 def test_node_rollout_survives_operator_crashes(etcd: Etcd, tenant: Tenant) -> None:
+    ensure_bound(etcd, "Proxy")
     earlier_pods = {pod["metadata"]["uid"] for pod in tenant.cluster().list("pods", "kube-system")}
     with tenant.under_write_load():
         bind(etcd, endpoints="Members")
@@ -227,10 +251,12 @@ def test_node_rollout_survives_operator_crashes(etcd: Etcd, tenant: Tenant) -> N
     assert tenant.configuration()["etcd"]["external"]["endpoints"] == external_addresses(etcd.get())
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_api_servers_recover_from_backup_in_new_cluster(
     etcd: Etcd, tenant: Tenant, s3: S3Server, tmp_path: Path
 ) -> None:
     """Runs the exact commands from docs/content/how-to/recover-kubeadm.md."""
+    ensure_bound(etcd, "Members")
     apply_s3_secrets(etcd, s3)
     tenant.put("of-the-backup")
     apply_backup(etcd, "of-kubeadm", s3_store(s3))

@@ -273,6 +273,7 @@ def test_invalid_proxy_image_is_reported_without_outage(front: Etcd) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("discard_shared")
 def test_disabling_proxy_deletes_its_objects(front: Etcd) -> None:
     address = front.cluster.get("services", front.namespace, "a")
     front.apply(members=3, proxy={"enabled": False})

@@ -83,6 +83,7 @@ def test_retained_volumes_determine_initial_size(shared: Etcd) -> None:
     assert shared.read("kept") == "yes"
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_recreated_cluster_adopts_retained_volumes(shared: Etcd) -> None:
     resize(shared, 3)
     before = shared.status()["clusterID"]

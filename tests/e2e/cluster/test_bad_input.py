@@ -125,11 +125,17 @@ def mistakes(namespace: str) -> dict[str, Mistake]:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MisconfiguredClusters:
-    """The misconfigured clusters and the condition texts that they reported in time, by name."""
+    """The misconfigured clusters and what they reported before any fix, by name.
+
+    Attributes:
+        messages: The expected condition texts that appeared in time.
+        availability: The status of the Available condition.
+    """
 
     etcds: dict[str, Etcd]
     mistakes: dict[str, Mistake]
     messages: dict[str, str]
+    availability: dict[str, str | None]
 
 
 @pytest.fixture(scope="module")
@@ -148,7 +154,8 @@ def made(installed: Cluster) -> Iterator[MisconfiguredClusters]:
                     messages[name] = words
             if len(messages) == len(wrong):
                 break
-        yield MisconfiguredClusters(etcds=etcds, mistakes=wrong, messages=messages)
+        availability = {name: etcds[name].condition("Available").get("status") for name in wrong}
+        yield MisconfiguredClusters(etcds=etcds, mistakes=wrong, messages=messages, availability=availability)
         installed.delete("storageclasses", None, namespace)
 
 
@@ -159,7 +166,7 @@ def base() -> dict[str, Any]:
 @pytest.mark.parametrize("name", mistakes("any"))
 def test_error_is_reported_with_object_and_reason(made: MisconfiguredClusters, name: str) -> None:
     assert name in made.messages, made.etcds[name].status().get("conditions")
-    assert made.etcds[name].condition("Available").get("status") == "False"
+    assert made.availability[name] == "False"
 
 
 @pytest.fixture(scope="module")

@@ -38,10 +38,11 @@ def test_in_memory_members_have_no_claims(shared: Etcd) -> None:
 
 def test_in_memory_data_survives_container_restart(shared: Etcd, local: LocalCluster) -> None:
     before = shared.member_ids()
+    restarts = Pod(shared.pods()["a-1"]).container("etcd").restart_count
     node, container = shared.container("a-1")
     local.exec(node, ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", container])
     shared.cluster.wait_for_one(
-        lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] == 1 and is_ready_pod(pod),
+        lambda pod: pod["status"]["containerStatuses"][0]["restartCount"] == restarts + 1 and is_ready_pod(pod),
         "pods",
         shared.namespace,
         "a-1",

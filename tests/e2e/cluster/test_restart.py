@@ -72,6 +72,7 @@ def test_the_annotation_restarts_all_members_once(shared: Etcd) -> None:
     wait_restarted(shared, old)
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_member_that_hangs_after_restart_is_restarted_again(shared: Etcd, local: LocalCluster) -> None:
     """Without its peers, the member answers only its liveness probe. It would block the rolling restart forever."""
     before, old = identity(shared), uids(shared)

@@ -14,9 +14,13 @@ pytestmark = pytest.mark.slow
 STATUS_TIMEOUT_SECONDS, HANG_TIMEOUT_SECONDS = 5.0, 10.0
 
 
-def test_killed_pod_and_its_recovery_are_reported(shared: Etcd) -> None:
-    uid = shared.kill("a-1", grace=0)
-    observed = shared.wait(
+def test_killed_pod_and_its_recovery_are_reported(etcd: Etcd) -> None:
+    """The cluster is new, because the operator suppresses an event that repeats a recent one."""
+    etcd.create()
+    etcd.wait_reconciled()
+    etcd.delete_events()
+    uid = etcd.kill("a-1", grace=0)
+    observed = etcd.wait(
         lambda current: reports_unhealthy(current, "a-1"),
         what="a-1 is reported as down",
         timeout=STATUS_TIMEOUT_SECONDS,
@@ -26,9 +30,9 @@ def test_killed_pod_and_its_recovery_are_reported(shared: Etcd) -> None:
     assert kube.is_true(observed, "Available")
     assert condition_of(observed, "Degraded")["status"] == "True"
     assert observed["status"]["phase"] == "Degraded"
-    shared.wait_replaced("a-1", uid)
-    shared.wait(environment.is_available, what="the member is reported as healthy", timeout=STATUS_TIMEOUT_SECONDS)
-    assert "MembersUnhealthy" in shared.event_reasons()
+    etcd.wait_replaced("a-1", uid)
+    etcd.wait(environment.is_available, what="the member is reported as healthy", timeout=STATUS_TIMEOUT_SECONDS)
+    assert "MembersUnhealthy" in etcd.event_reasons()
 
 
 def test_new_leader_is_reported_after_leader_is_killed(shared: Etcd) -> None:

@@ -51,18 +51,18 @@ def kill_members(etcd: Etcd) -> None:
 def test_backup_completes_after_store_hangs(shared: Etcd, s3: S3Server, fault: Callable[[Etcd], None]) -> None:
     name = f"hung-{random.token_hex(3)}"
     apply_s3_secrets(shared, s3)
-    with s3.suspend():
-        apply_backup(shared, name, s3_store(s3))
-        pod_of_backup(shared)
-        fault(shared)
-    assert wait_backup_state(shared, name, "Completed", timeout=120)["verified"] == "Checksum"
     shared.cluster.wait_for(
         lambda pods: all(pod["status"]["phase"] != "Running" for pod in pods.values()),
         "pods",
         shared.namespace,
         labels=BACKUP_PODS,
-        what="no backup pod runs, which the next case could take for its own",
+        what="no backup pod runs, which this test could take for its own",
     )
+    with s3.suspend():
+        apply_backup(shared, name, s3_store(s3))
+        pod_of_backup(shared)
+        fault(shared)
+    assert wait_backup_state(shared, name, "Completed", timeout=120)["verified"] == "Checksum"
     shared.wait_available()
 
 
@@ -144,7 +144,7 @@ async def write_large_values(client: EtcdClient, endpoint: Endpoint) -> None:
         await client.put(endpoint, f"big-{number}".encode(), random.token_bytes(2**20))
 
 
-def wait_for_part(s3: S3Server, ignored: Container[Path] = ()) -> None:
+def wait_for_part(s3: S3Server, ignored: Container[Path]) -> None:
     """Poll the S3 server's data directory until it contains a part of a multipart upload."""
     deadline = time.monotonic() + 90
     while not any(path.is_file() and path not in ignored for path in s3.data.rglob("*/multipart/**/*")):
@@ -152,12 +152,14 @@ def wait_for_part(s3: S3Server, ignored: Container[Path] = ()) -> None:
         time.sleep(0.01)
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_backup_completes_if_members_are_killed_during_upload(shared: Etcd, s3: S3Server) -> None:
     apply_s3_secrets(shared, s3)
     name = "large"
     shared.call_member("a-0", write_large_values)
+    parts = set(s3.data.rglob("*/multipart/**/*"))
     apply_backup(shared, name, s3_store(s3))
-    wait_for_part(s3)
+    wait_for_part(s3, ignored=parts)
     with s3.suspend():
         kill_members(shared)
         shared.wait_available()
@@ -165,6 +167,7 @@ def test_backup_completes_if_members_are_killed_during_upload(shared: Etcd, s3: 
     assert wait_backup_state(shared, name, "Completed", timeout=180)["verified"] == "Checksum"
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_frozen_backup_is_stopped_and_retried(shared: Etcd, local: LocalCluster, s3: S3Server) -> None:
     apply_s3_secrets(shared, s3)
     name = "frozen"

@@ -1,7 +1,4 @@
-"""Disaster recovery drills for a hosted control plane: quorum recovery, and restoring a deleted namespace.
-
-The quorum recovery runs first. After a restore, the revision would be bumped already.
-"""
+"""Disaster recovery drills for a hosted control plane: quorum recovery, and restoring a deleted namespace."""
 
 import contextlib
 import json
@@ -128,6 +125,15 @@ def hosted(etcd: Etcd) -> HostedApiServer:
     return server
 
 
+def ensure_binding(etcd: Etcd, **spec: object) -> None:
+    """Apply the binding with these fields, and wait until both API servers follow it."""
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
+    binding.apply(**spec)
+    binding.wait_reason("Bound", "2 of 2 instances", timeout=240)
+    # Outdated API servers may still be terminating.
+    etcd.cluster.wait_for(lambda pods: len(pods) == 2, "pods", etcd.namespace, labels=LABELS, what="two API servers")
+
+
 def send_request(hosted: HostedApiServer, method: str, path: str, **body: object) -> Manifest:
     """Wait for a ready API server, and send it one request. Raises requests.RequestException."""
     pods = hosted.cluster.wait_for(
@@ -169,6 +175,9 @@ def deployment(name: str) -> Manifest:
 
 
 def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedApiServer, etcd: Etcd) -> None:
+    ensure_binding(etcd, controllerSelector=CONTROLLER_SELECTOR)
+    # After a restore, the revision is bumped already, so only the difference shows another bump.
+    revision = int(send_request(hosted, "GET", CONFIG_MAPS)["metadata"]["resourceVersion"])
     with run_informer(hosted) as informer:
         informer.wait(lambda names: len(names) >= 20, timeout=30)
         destroy_volumes(etcd, "a-0", "a-1")
@@ -178,7 +187,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
         etcd.wait_reconciled(timeout=RECOVERY_TIMEOUT_SECONDS)
         Binding(cluster=etcd.cluster, namespace=etcd.namespace).wait_reason("Bound", "2 of 2 instances", timeout=120)
         created = send_request(hosted, "POST", CONFIG_MAPS, metadata={"name": "after"})
-        assert 10**9 < int(created["metadata"]["resourceVersion"]) < 10**14
+        assert max(10**9, revision + 10**6) < int(created["metadata"]["resourceVersion"]) < 10**14
         informer.wait(lambda names: {"order-19", "after"} <= names, timeout=60)
         assert informer.lists > lists
     etcd.patch({"spec": {"recovery": None}})
@@ -188,11 +197,7 @@ def test_api_servers_reload_their_caches_after_a_quorum_recovery(hosted: HostedA
 
 @pytest.mark.parametrize("endpoints", ["Proxy", "Members"])
 def test_restore_recovers_deleted_namespace(hosted: HostedApiServer, etcd: Etcd, s3: S3Server, endpoints: str) -> None:
-    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
-    binding.apply(endpoints=endpoints)
-    binding.wait_reason("Bound", "2 of 2 instances", timeout=240)
-    # Outdated API servers may still be terminating.
-    etcd.cluster.wait_for(lambda pods: len(pods) == 2, "pods", etcd.namespace, labels=LABELS, what="two API servers")
+    ensure_binding(etcd, endpoints=endpoints)
     apply_s3_secrets(etcd, s3)
     last = f"under-{endpoints.lower()}"
     apply_backup(etcd, last, s3_store(s3))

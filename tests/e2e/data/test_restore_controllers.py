@@ -46,6 +46,15 @@ def server(etcd: Etcd) -> HostedApiServer:
     return server
 
 
+@pytest.fixture
+def binding(etcd: Etcd, server: HostedApiServer) -> Iterator[Binding]:
+    """The binding of `server`, for a test that sets its controllerSelector. The other tests need it unset."""
+    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
+    yield binding
+    binding.apply()
+    binding.wait_reason("Bound", "1 of 1", timeout=240)
+
+
 def back_up_and_delete(etcd: Etcd, server: HostedApiServer, s3: S3Server, namespace: str) -> dict[str, str]:
     """Create five Deployments, take a backup with the namespace's name, and delete them. Return the UIDs."""
     uids = deploy(server, namespace, 5)
@@ -80,9 +89,11 @@ def test_undelete_takes_the_lease(etcd: Etcd, server: HostedApiServer, s3: S3Ser
 
 
 @pytest.mark.parametrize("name", ["lease", pytest.param("selector", marks=pytest.mark.slow)])
-def test_restored_replica_sets_and_pods_remain(etcd: Etcd, server: HostedApiServer, s3: S3Server, name: str) -> None:
+def test_restored_replica_sets_and_pods_remain(
+    etcd: Etcd, server: HostedApiServer, s3: S3Server, name: str, request: pytest.FixtureRequest
+) -> None:
     if name == "selector":
-        Binding(cluster=etcd.cluster, namespace=etcd.namespace).apply(controllerSelector=CONTROLLER_SELECTOR)
+        request.getfixturevalue("binding").apply(controllerSelector=CONTROLLER_SELECTOR)
     before = back_up_and_delete(etcd, server, s3, name)
     deploy(server, f"{name}-later")
     old_controllers = controller_containers(server)
@@ -99,8 +110,9 @@ def test_restored_replica_sets_and_pods_remain(etcd: Etcd, server: HostedApiServ
 
 
 @pytest.mark.slow
-def test_undelete_keeps_a_selected_api_server_available(etcd: Etcd, server: HostedApiServer, s3: S3Server) -> None:
-    binding = Binding(cluster=etcd.cluster, namespace=etcd.namespace)
+def test_undelete_keeps_a_selected_api_server_available(
+    etcd: Etcd, server: HostedApiServer, s3: S3Server, binding: Binding
+) -> None:
     apps = {"key": "app", "operator": "In", "values": [NAME, CONTROLLER_MANAGER]}
     binding.apply(controllerSelector={"matchExpressions": [apps]})
     before = back_up_and_delete(etcd, server, s3, "store")

@@ -122,6 +122,7 @@ def test_insufficient_space_is_reported_and_staging_is_retried(shared: Etcd, s3:
     assert shared.read("greeting") == "old"
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_scale_up_completes_after_restore(shared: Etcd, s3: S3Server) -> None:
     name = back_up_greeting(shared, s3)
     shared.scale(5)

@@ -49,7 +49,7 @@ def test_schedule_creates_backup_and_prunes_old_one(etcd: Etcd, s3: S3Server) ->
         "Ready": "True",
     }
     etcd.cluster.wait_until_gone("etcdbackups", etcd.namespace, name=OLD, timeout=60)
-    left = stored_files(s3)
+    left = stored_files(s3, s3_store(s3)["s3"]["prefix"])
     assert f"{status['lastBackup']['name']}.json" in left
     assert not [name for name in left if name.startswith(OLD)]
 
@@ -105,7 +105,7 @@ def test_backups_without_an_etcdbackup_expire_beside_a_drill(etcd: Etcd, s3: S3S
         of_drill = wait_for_new_backup(drill)["lastBackup"]["name"]
         reason = '--for=jsonpath={.status.conditions[?(@.type=="Ready")].reason}'
         etcd.cluster.kubectl("-n", namespace, "wait", "etcdsched", etcd.name, f"{reason}=StoreShared", "--timeout=30s")
-        assert f"{orphaned}.json" in stored_files(s3)
+        assert f"{orphaned}.json" in stored_files(s3, etcd.namespace)
 
         etcd.cluster.apply(schedule(etcd, store, retention={"keepLast": 1}))
         status = etcd.cluster.wait_for_one(
@@ -117,7 +117,7 @@ def test_backups_without_an_etcdbackup_expire_beside_a_drill(etcd: Etcd, s3: S3S
             timeout=150,
         )["status"]
         assert status["phase"] == "Active"
-        left = {name.partition(".")[0] for name in stored_files(s3)}
+        left = {name.partition(".")[0] for name in stored_files(s3, etcd.namespace)}
         assert (orphaned in left, of_drill in left) == (False, True)
 
 

@@ -51,6 +51,7 @@ def directories(etcd: Etcd, local: LocalCluster, member: str) -> set[str]:
     return list_directories(local, node, etcd.volume_folder(member))
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_old_data_is_kept_until_retention_expires(shared: Etcd, local: LocalCluster) -> None:
     (initial_directory,) = directories(shared, local, "a-2")
     corrupt(shared, local, "a-2")

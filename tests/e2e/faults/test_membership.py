@@ -19,6 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 def test_scale_up_can_be_reverted_while_learners_join(shared: Etcd) -> None:
+    resize(shared, 3)
     before = identity(shared)
     shared.scale(5)
     shared.wait_status(
@@ -60,6 +61,7 @@ def policy(request: pytest.FixtureRequest, shared: Etcd) -> Iterator[str]:
 
 
 def test_rapid_size_changes_converge(shared: Etcd, policy: str) -> None:
+    resize(shared, 3)
     before = identity(shared)
     for size in (5, 3, 5):
         shared.scale(size)
@@ -103,6 +105,7 @@ def test_leadership_is_transferred_before_leader_is_removed(shared: Etcd) -> Non
     shared.wait_event("MovingLeader", "a-4 is removed next", timeout=10)
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_scaling_between_one_and_seven_loses_no_writes(shared: Etcd) -> None:
     cluster_id, ids, volumes = identity(shared)
     with run_writers(shared) as writers:

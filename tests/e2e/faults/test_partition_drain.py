@@ -277,6 +277,7 @@ def test_draining_each_node_keeps_quorum(shared: Etcd, cluster: Cluster, reachab
     assert "QuorumLost" not in shared.event_reasons()
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_draining_two_of_five_members_keeps_quorum(shared: Etcd, cluster: Cluster, reachable: LocalCluster) -> None:
     """Both evicted members wait for the node that has their volumes. The other three form a quorum."""
     resize(shared, 5)

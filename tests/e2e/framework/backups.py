@@ -52,8 +52,9 @@ def wait_backup_state(etcd: Etcd, name: str, state: str, *, timeout: float = 60.
     return etcd.wait_phase("etcdbackups", name, state, timeout=timeout)
 
 
-def stored_files(s3: S3Server) -> dict[str, Path]:
-    return {path.name: path for path in (s3.data / BUCKET).rglob("*") if path.is_file()}
+def stored_files(s3: S3Server, prefix: str = "") -> dict[str, Path]:
+    """Return the files in the bucket, or in its directory `prefix`, by their base name."""
+    return {path.name: path for path in (s3.data / BUCKET / prefix).rglob("*") if path.is_file()}
 
 
 def store_of(etcd: Etcd, s3: S3Server) -> Manifest:

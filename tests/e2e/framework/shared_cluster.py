@@ -2,7 +2,7 @@
 
 A test starts with a cluster that matches its spec, has the key `kept`, and has no events. It must leave the cluster
 healthy. A failed test leaves it in an unknown state, so the next test gets a new one. Any test can therefore run alone.
-Changes to the spec remain. A test that makes one which the others cannot work with must be the last in its file.
+Changes to the spec and the data remain. If the other tests cannot work with them, use the fixture `discard_shared`.
 """
 
 from contextlib import ExitStack
@@ -26,8 +26,8 @@ class SharedCluster:
         etcd.delete_events()
         return etcd
 
-    def mark_failed(self) -> None:
-        """Give the next test a new cluster. The fixtures of the failed test can still use this one."""
+    def discard(self) -> None:
+        """Give the next test a new cluster. The fixtures of the current test can still use this one."""
         self._etcd = None
 
     def delete(self) -> None:

@@ -1,6 +1,6 @@
 """Tests the local cluster on real nodes: up, repair, stop, partition, load and down.
 
-The tests use separate clusters (`lab` and `other`) to avoid disrupting other tests. The last test removes them
+The tests use separate clusters (`lab` and `other`) to avoid disrupting other tests. One test removes them
 and compares the host with its initial state.
 """
 
@@ -146,21 +146,24 @@ def serves_again(on: Cluster, url: str) -> bool:
 
 
 @pytest.fixture(scope="module")
-def before() -> Machine:
+def before() -> Iterator[Machine]:
+    """The host without the clusters of this file, which are also removed after its tests."""
     for name in ("lab", "other"):
         cluster.remove(name)
-    return Machine.now()
+    yield Machine.now()
+    for name in ("other", "lab"):
+        cluster.remove(name)
 
 
-@pytest.fixture(scope="module")
-def lab(before: Machine) -> Iterator[Cluster]:
-    yield Cluster.up("lab", 2, Progress())
-    cluster.remove("lab")
+@pytest.fixture
+def lab(before: Machine) -> Cluster:
+    """The healthy cluster `lab`. It is created only if it does not exist."""
+    return Cluster.up("lab", 2, Progress())
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def web(lab: Cluster) -> str:
-    """Start a web server with a volume on lab-2, and return its Service IP."""
+    """Ensure that a web server with a volume runs on lab-2, and return its Service IP."""
     kubectl(lab, "apply", "-f", "-", text=WEB.replace("@IMAGE@", versions.BUSYBOX_IMAGE))
     wait_web_ready(lab)
     return kubectl(lab, "get", "service", "web", "-o", "jsonpath={.spec.clusterIP}")
@@ -252,7 +255,7 @@ def test_stopped_node_keeps_its_volumes(lab: Cluster, web: str) -> None:
     assert Cluster.up("lab", None, Progress()).find_problems() == []
 
 
-def test_control_plane_node_can_be_restarted(lab: Cluster) -> None:
+def test_control_plane_node_can_be_restarted(lab: Cluster, web: str) -> None:
     lab.stop_node("lab-1")
     assert "node lab-1 is stopped" in lab.find_problems()
     lab.start_node("lab-1")

@@ -1,6 +1,6 @@
 """A local cluster with three control plane nodes behind a load balancer tolerates the loss of any one.
 
-The tests use a separate cluster (`ha`), which the last test removes.
+The tests use a separate cluster (`ha`), which is removed at the end.
 """
 
 import os
@@ -75,10 +75,16 @@ def etcd_members(on: Cluster, node: str) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def ha() -> Iterator[Cluster]:
+def cleanup() -> Iterator[None]:
     cluster.remove(NAME)
-    yield Cluster.up(NAME, 4, Progress(), control_planes=3)
+    yield
     cluster.remove(NAME)
+
+
+@pytest.fixture
+def ha(cleanup: None) -> Cluster:
+    """The healthy cluster. It is created only if it does not exist."""
+    return Cluster.up(NAME, 4, Progress(), control_planes=3)
 
 
 def test_three_control_planes_and_a_worker_are_ready_behind_the_balancer(ha: Cluster) -> None:

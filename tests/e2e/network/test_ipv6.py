@@ -1,6 +1,5 @@
 """The operator works in a Kubernetes cluster whose nodes, pods and Services have only IPv6 addresses."""
 
-from collections.abc import Iterator
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -10,7 +9,7 @@ from devtools.hosted import HostedApiServer
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework import backups, proxies
-from e2e.framework.cluster import Cluster, Etcd, fresh_namespace
+from e2e.framework.cluster import Etcd, Manifest
 from e2e.framework.hosted import Binding
 from e2e.framework.node_ports import read_through_node_port
 from localcluster.cluster import Cluster as LocalCluster
@@ -25,14 +24,14 @@ def cluster_options() -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def etcd(installed: Cluster) -> Iterator[Etcd]:
-    with fresh_namespace(installed) as namespace:
-        shared = Etcd(cluster=installed, namespace=namespace, name="a")
-        shared.create(proxy={**proxies.PROXY, "service": {"type": "NodePort"}})
-        proxies.wait_service_selects(shared, "etcd-proxy")
-        proxies.wait_proxies(shared, ready=2)
-        shared.put("kept", "yes")
-        yield shared
+def shared_spec() -> Manifest:
+    return {"proxy": {**proxies.PROXY, "service": {"type": "NodePort"}}}
+
+
+@pytest.fixture
+def etcd(shared: Etcd) -> Etcd:
+    proxies.wait_serving(shared)
+    return shared
 
 
 def test_members_have_only_ipv6_addresses(etcd: Etcd) -> None:
@@ -70,6 +69,7 @@ def test_backup_is_saved_to_an_ipv6_address_and_restored(etcd: Etcd, s3: S3Serve
     assert etcd.read("kept") == "yes"
 
 
+@pytest.mark.usefixtures("discard_shared")
 def test_bound_api_server_stores_objects(etcd: Etcd) -> None:
     server = HostedApiServer(cluster=etcd.cluster, namespace=etcd.namespace)
     arguments = ("--bind-address=::", "--service-cluster-ip-range=fd00:111::/112")
