@@ -14,7 +14,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass
-from pathlib import Path
 from typing import Any
 
 from devtools import environment, kube
@@ -38,7 +37,7 @@ from devtools.bench.baseline import (
     wait_until_clean,
 )
 from devtools.bench.fleet import measure as fleet
-from devtools.bench.fleet import plot, simulation
+from devtools.bench.fleet import simulation
 from devtools.bench.store import measure as bench_store
 from devtools.bench.store.recording import DAY_HOURS, RecordedStore
 from localcluster.build import artifacts
@@ -174,17 +173,6 @@ def run_fleet(options: argparse.Namespace) -> None:
     with simulation.start(options.name, keep=options.keep) as simulated:
         report = fleet.measure(simulated, settings)
     print_report(report, options)
-
-
-def run_fleet_plot(options: argparse.Namespace) -> None:
-    """Print the growth plot for the saved output of `hack/bench fleet --json`."""
-    try:
-        results = json.loads(options.results.read_text().splitlines()[-1])["sizes"]
-    except (OSError, IndexError, KeyError, ValueError) as error:
-        sys.exit(
-            f"hack/bench: Cannot read {options.results} ({error!r}). Pass the output of `hack/bench fleet --json`."
-        )
-    print(plot.render(results))
 
 
 def run_lifecycle(options: argparse.Namespace) -> None:
@@ -409,9 +397,6 @@ def parse(argv: list[str] | None) -> argparse.Namespace:
     fleet_parser = commands.add_parser("fleet", parents=[output], help="measure the cost of many simulated clusters")
     add_fleet_arguments(fleet_parser)
     fleet_parser.set_defaults(run=run_fleet)
-    plot_parser = commands.add_parser("fleet-plot", help="print the results of fleet as an SVG image")
-    plot_parser.add_argument("results", type=Path, help="file with the output of `hack/bench fleet --json`")
-    plot_parser.set_defaults(run=run_fleet_plot)
     backup_parser = commands.add_parser("backup", parents=[common], help="measure backup and restore times")
     backup_parser.add_argument("--mib", type=int, default=1024, help="data size in MiB (default: %(default)s)")
     backup_parser.set_defaults(run=run_backup)

@@ -109,7 +109,7 @@ class Comparer:
             return ""
         return (
             f"The store lacks the writes after {moment(self.end.time, datetime.now(UTC))}. Check the recorder with "
-            f"kubectl etcd status, or take a backup. To ignore later writes, pass --until {self.end.revision}."
+            f"kubectl etcd status. To end earlier, pass --until {self.end.revision}, or a new backup's revision."
         )
 
     def describe(self) -> str:

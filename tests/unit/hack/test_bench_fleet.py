@@ -1,15 +1,14 @@
-"""Tests of the fleet benchmark's counting, copies and plot."""
+"""Tests of the fleet benchmark's counting and copies."""
 
 import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from xml.etree import ElementTree
 
 import pytest
 from cryptography import x509
 
 from devtools.bench import main
-from devtools.bench.fleet import audit, copies, measure, plot, simulation
+from devtools.bench.fleet import audit, copies, measure, simulation
 from devtools.bench.fleet.digests import Digests
 from devtools.bench.steady_state import Shape
 from etcd_operator.api.cluster.spec import EtcdCluster
@@ -105,15 +104,6 @@ def test_simulated_cluster_is_valid() -> None:
     manifest["metadata"] |= {"namespace": "a", "uid": "1", "generation": 1}
     spec = EtcdCluster.model_validate(manifest).spec
     assert (spec.members, spec.proxy.enabled) == (1, False)
-
-
-def test_plot_scales_to_the_highest_value_and_omits_unknown_values() -> None:
-    sizes = [
-        {"clusters": 500, "cpu_percent": 15, "rss_mib": 200, "restart_s": None},
-        {"clusters": 1000, "cpu_percent": 30, "rss_mib": None, "restart_s": None},
-    ]
-    lines = ElementTree.fromstring(plot.render(sizes)).findall(".//{*}polyline")
-    assert [line.get("points") for line in lines] == ["140,120 250,60", "140,60", ""]
 
 
 @pytest.mark.parametrize("argument", ["--sizes=0", "--sizes=1,2", "--stuck=-1", "--members=2"])
