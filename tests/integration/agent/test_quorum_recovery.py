@@ -96,6 +96,7 @@ async def test_intact_member_is_silent_after_a_power_cut_but_has_every_write(tmp
         assert await read_keys(etcd, recovered) >= writers.acknowledged
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_recovery_preserves_acknowledged_writes_in_the_source_log(tmp_path: Path, version: str) -> None:
     """With two of three members left, a write is acknowledged only after both have it."""

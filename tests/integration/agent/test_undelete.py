@@ -303,6 +303,7 @@ async def test_replace_notices_a_running_api_server(lab: Lab, guest: Guest) -> N
     assert "A client has written" in (await pod.run())["refusal"]
 
 
+@pytest.mark.merge
 async def test_api_server_reads_the_released_lease(lab: Lab, guest: Guest) -> None:
     lab.monkeypatch.setattr(election, "DEFAULT_LEASE_SECONDS", 1)
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.000000Z")

@@ -130,6 +130,7 @@ def with_source(source: Manifest) -> dict[str, Manifest]:
     return {kind: _object(kind, "a", spec) for kind, spec in specs.items()}
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(
     ("source", "field", "message"),
     [
@@ -153,6 +154,7 @@ def test_every_kind_rejects_an_invalid_source(kubectl: Kubectl, source: Manifest
         assert message in result.stderr
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("place", [{"scheduleRef": NAMED}, {"store": STORE}])
 @pytest.mark.parametrize("point", [{}, NAMED, {"time": TIME}, {"revision": 7}, {**NAMED, "revision": 7}])
 def test_every_kind_accepts_each_place_and_point(kubectl: Kubectl, place: Manifest, point: Manifest) -> None:
@@ -213,6 +215,7 @@ def test_source_and_target_are_immutable(
     assert_rejected(kubectl(*patch), field, message)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("phase", [None, "Snapshotting", "Completed", "Failed", "Skipped"])
 def test_spec_of_a_finished_restore_is_immutable(kubectl: Kubectl, phase: str | None) -> None:
     patch = ("patch", "etcdrestore", "a", "--type=merge", "--patch")

@@ -245,6 +245,7 @@ async def endpoint(
             yield opened
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("transport", ["TLS", "PlainText"])
 async def test_one_port_serves_both_protocols_and_a_login_survives_a_restart(endpoint: Endpoint) -> None:
@@ -257,6 +258,7 @@ async def test_one_port_serves_both_protocols_and_a_login_survives_a_restart(end
     assert ENCODED_VALUE in await endpoint.post("kv/range", {"key": ENCODED_KEY}, Authorization=token)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("http_on_client_port", [False, pytest.param(True, marks=pytest.mark.slow)])
 async def test_health_checks_leave_nothing_in_the_log_of_a_member(endpoint: Endpoint) -> None:

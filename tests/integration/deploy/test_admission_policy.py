@@ -330,6 +330,7 @@ def test_policy_is_off_by_default() -> None:
     assert not [item for item in rendered if "Admission" in item["kind"]]
 
 
+@pytest.mark.merge
 async def test_bypass_attempts_are_denied(tenancy: Tenancy, tenant: Kube) -> None:
     cases = [(expected, manifest) for expected, manifests in attempts() for manifest in manifests]
     errors = [await tenancy.error_of(tenant, manifest) for _, manifest in cases]

@@ -201,6 +201,7 @@ async def test_own_requests_update_the_cache_before_the_watch(proxy: FaultyProxy
     await client.kube.close()
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("is_listed", [True, False], ids=["list", "watch"])
 async def test_hostile_resources_do_not_affect_other_objects(
     proxy: FaultyProxy, kube: Kube, namespace: str, is_listed: bool

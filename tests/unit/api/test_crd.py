@@ -48,6 +48,7 @@ def test_crd_files_match_models() -> None:
     assert not generate.find_outdated_files(generate.ROOT), "run hack/generate"
 
 
+@pytest.mark.merge
 def test_changed_missing_and_extra_files_are_detected(tmp_path: Path) -> None:
     for folder in generate.CRD_FOLDERS:
         (tmp_path / folder).mkdir(parents=True)

@@ -9,6 +9,8 @@ from devtools.hosted import CONTROLLERS
 from e2e.framework.cluster import Manifest
 from e2e.framework.elections import LEASE_DURATION_SECONDS, Elections
 
+pytestmark = pytest.mark.merge
+
 
 def observe_renewals(*renewals: tuple[float, str]) -> Elections:
     """Observe renewals given as (seconds ago, holder). The first request fails, as if no API server responded."""

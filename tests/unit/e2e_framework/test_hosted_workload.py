@@ -11,6 +11,8 @@ import pytest
 from devtools.hosted import HostedApiServer
 from e2e.framework.hosted_workload import Workload
 
+pytestmark = pytest.mark.merge
+
 #: The API server's response to a resource version from before it started.
 EXPIRED = {"type": "ERROR", "object": {"code": 410}}
 

@@ -197,6 +197,7 @@ def make_scenario(seed: int, folder: Path) -> Scenario:
     return Scenario(source, mixed, loose, store, source.choice(((), (RECIPIENT,))))
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_packs_change_no_answer(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pack_uploads, "PACK_SECONDS", 6)

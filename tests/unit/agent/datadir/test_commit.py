@@ -160,6 +160,7 @@ def test_zero_filled_value_is_not_a_torn_write(tmp_path: Path) -> None:
     assert read_hard_state(newest).commit == 3
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("filled", range(0, 512, 8))
 def test_interrupted_commit_is_completed(tmp_path: Path, filled: int) -> None:
     """A partial write ends at a sector boundary. Before the write, the segment may be truncated."""

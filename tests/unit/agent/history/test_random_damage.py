@@ -212,6 +212,7 @@ async def test_intact_store_is_never_refused(tmp_path: Path, seed: int, has_pack
     assert all(await (await filled(tmp_path, seed, has_packs=has_packs)).check_all())
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("has_packs", [False, True], ids=["loose", "packed"])
 @pytest.mark.parametrize("seed", [*range(16), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(16, 96))])
 async def test_damaged_store_gives_true_data_or_is_refused(tmp_path: Path, seed: int, has_packs: bool) -> None:

@@ -36,6 +36,7 @@ def is_bound_to_members(scenario: Scenario) -> bool:
     return scenario.is_bound_to(*MEMBERS)
 
 
+@pytest.mark.merge
 @pytest.mark.sampled(every=3)
 @pytest.mark.parametrize("after", [False, True], ids=["before a write", "after a write"])
 @pytest.mark.parametrize(

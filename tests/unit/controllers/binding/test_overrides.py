@@ -131,6 +131,7 @@ def scenario(monkeypatch: pytest.MonkeyPatch) -> Scenario:
     return created
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("crash_at", [None, *range(6)])
 def test_kubeadm_nodes_follow_an_override_and_its_removal(scenario: Scenario, crash_at: int | None) -> None:
     set_overrides(scenario.host, "e")
@@ -296,6 +297,7 @@ def workloads_and_secrets(kube: FakeKube) -> list[Manifest]:
     return deepcopy([raw for raw in kube.objects.values() if raw["kind"] in ("Deployment", "Secret")])
 
 
+@pytest.mark.merge
 @with_and_without_events
 @pytest.mark.parametrize("was_bound", [False, True])
 @pytest.mark.parametrize("spelling", SPELLINGS)

@@ -20,6 +20,7 @@ JSON = st.recursive(
 )
 
 
+@pytest.mark.merge
 @given(st.dictionaries(st.text(max_size=8), JSON, max_size=4))
 def test_manifest_round_trips(content: dict[str, Any]) -> None:
     written = {**content, "spec": {}}

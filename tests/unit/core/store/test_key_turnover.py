@@ -46,6 +46,7 @@ def losses(series: Sequence[Contents]) -> dict[str, Loss]:
     return dict(compare_backups(series).losses)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(
     ("lifetime_days", "permanent", "limits", "max_backups"),
     [

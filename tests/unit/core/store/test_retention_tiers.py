@@ -209,6 +209,7 @@ def check_window(stored: list[AgingBackup], history: list[AgingBackup], limits: 
     assert {item for item in usable if item.created_at >= first} <= set(stored) - set(released)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("seed", range(12))
 def test_months_of_runs_keep_what_the_oracle_keeps(seed: int) -> None:
     rng = random.Random(seed)

@@ -51,6 +51,7 @@ async def probe_terminating(observed: Observation, client: EtcdClient, *terminat
     return replace(observed, answers=responses.answers)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("late", [{"delay": 0.5}, {"election": 1.0}])
 async def test_terminating_members_keep_quorum_until_they_stop(late: dict[str, float]) -> None:
     observed = await probe_terminating(observation(), SlowEtcdClient(**late), "a-0", "a-1", "a-2")
