@@ -2,7 +2,9 @@
 
 import hashlib
 import os
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import replace
 from datetime import datetime, timedelta
 from types import SimpleNamespace
@@ -19,6 +21,30 @@ from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.store.key_ages import KeyAges
 
 _PAGE_BYTES = 512
+_STAND_IN: ContextVar[tuple[Callable[..., Any], timedelta]] = ContextVar(
+    "stand_in", default=(save.find_source, timedelta())
+)
+_PATCH = patch.multiple(
+    save,
+    find_source=lambda *arguments, **options: _STAND_IN.get()[0](*arguments, **options),
+    datetime=SimpleNamespace(now=lambda zone: datetime.now(zone) - _STAND_IN.get()[1]),
+)
+_active: list[object] = []
+
+
+@contextmanager
+def _standing_in(find_source: Callable[..., Any], age: timedelta) -> Iterator[None]:
+    """Concurrent tasks share one patch. Patches that end in another order than they began would stay in place."""
+    if not _active:
+        _PATCH.start()
+    _active.append(token := _STAND_IN.set((find_source, age)))
+    try:
+        yield
+    finally:
+        _STAND_IN.reset(token)
+        _active.remove(token)
+        if not _active:
+            _PATCH.stop()
 
 
 async def save_backup(
@@ -61,6 +87,5 @@ async def save_backup(
         )
 
     task = save.Task(name=name, backup_uid=uuid4().hex, namespace="ns", cluster="a", cluster_id="e1")
-    clock = SimpleNamespace(now=lambda zone: datetime.now(zone) - age)
-    with patch.multiple(save, find_source=find_source, datetime=clock):
+    with _standing_in(find_source, age):
         return await save.save(replace(task, **task_fields), store, cast(EtcdClient, None), Progress())

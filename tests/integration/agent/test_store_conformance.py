@@ -19,6 +19,7 @@ from aiohttp import web
 
 from devtools.project import ROOT
 from devtools.s3_server import S3_ACCESS_KEY, S3_SECRET_KEY, S3Server
+from etcd_operator.agent.backup import save
 from etcd_operator.agent.backup.check import check
 from etcd_operator.agent.backup.remove import remove
 from etcd_operator.agent.catalog.listing import verify_backup
@@ -607,7 +608,9 @@ async def test_throttling_for_15_seconds_fails_nothing(connect: Connect, seaweed
         "scan": lambda request: request.query.get("prefix") == "folder/",
         "version": lambda request: "versionId" in request.query,
     }
+    find_source = save.find_source
     errors = await asyncio.gather(*map(run, kinds.values()), return_exceptions=True)
+    assert save.find_source is find_source, "Later tests would save the stand-in's snapshot."
     assert {kind: error for kind, error in zip(kinds, errors, strict=True) if error} == {}
 
 
