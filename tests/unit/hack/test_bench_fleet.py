@@ -91,8 +91,8 @@ def test_digests_of_a_copy_can_replace_those_of_the_original() -> None:
     observed = builders.observation()
     digests = Digests(observed)
     secrets = {name: secret.data for name, secret in observed.objects.secrets.items()}
-    original = digests.compute(observed.names.namespace, observed.cluster.metadata.uid, secrets)
-    copy = digests.compute("x" * len(observed.names.namespace), "other", secrets)
+    original = digests.compute(observed.names.namespace, {}, secrets)
+    copy = digests.compute("x" * len(observed.names.namespace), {observed.cluster.metadata.uid: "other"}, secrets)
     assert list(map(len, copy)) == list(map(len, original))
     stored = {live.annotations[DIGEST] for live in observed.objects.all() if DIGEST in live.annotations}
     assert stored

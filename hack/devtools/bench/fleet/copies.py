@@ -55,7 +55,6 @@ class Original:
     """A Ready cluster to copy. `stored` has the keys and values of its namespace in etcd, without events."""
 
     namespace: str
-    uid: str
     service_ip: str
     secrets: Secrets
     digests: Digests
@@ -63,9 +62,9 @@ class Original:
     client_secret: str
     stored: Mapping[bytes, bytes]
 
-    def compute_digests(self, namespace: str, uid: str, secrets: Secrets) -> list[str]:
-        """Return the hashes in a copy with this namespace, EtcdCluster UID and Secrets, always in the same order."""
-        return self.digests.compute(namespace, uid, secrets) + self.tenant.digests(
+    def compute_digests(self, namespace: str, uids: Mapping[str, str], secrets: Secrets) -> list[str]:
+        """Return the hashes in a copy with this namespace, these UIDs and Secrets, always in the same order."""
+        return self.digests.compute(namespace, uids, secrets) + self.tenant.digests(
             namespace, secrets[self.client_secret]
         )
 
@@ -81,7 +80,6 @@ def read_original(storage: Storage, observed: Observation, tenant: Tenant) -> Or
     (service_ip,) = (key.removeprefix(_ADDRESSES) for key in stored if key.startswith(_ADDRESSES))
     return Original(
         namespace=observed.names.namespace,
-        uid=observed.cluster.metadata.uid,
         service_ip=service_ip.decode(),
         secrets={name: secret.data for name, secret in observed.objects.secrets.items()},
         digests=Digests(observed),
@@ -98,7 +96,7 @@ def write_copies(storage: Storage, original: Original, namespaces: Mapping[int, 
     """
     addresses = _free_addresses(storage, length=len(original.service_ip))
     uids = {uid for value in original.stored.values() for uid in _UID.findall(value)}
-    old_digests = original.compute_digests(original.namespace, original.uid, original.secrets)
+    old_digests = original.compute_digests(original.namespace, {}, original.secrets)
     for number, namespace in namespaces.items():
         address = next(addresses)
         names = {
@@ -111,7 +109,8 @@ def write_copies(storage: Storage, original: Original, namespaces: Mapping[int, 
             name: {key: certificates.get(value, value) for key, value in data.items()}
             for name, data in original.secrets.items()
         }
-        new_digests = original.compute_digests(namespace, new_uids[original.uid.encode()].decode(), secrets)
+        decoded_uids = {old.decode(): new.decode() for old, new in new_uids.items()}
+        new_digests = original.compute_digests(namespace, decoded_uids, secrets)
         texts = dict(zip(old_digests, new_digests, strict=True))
         texts[original.service_ip] = address
         texts[original.namespace] = namespace  # This comes last, because the origin contains the namespace.

@@ -1,6 +1,6 @@
 """Computes how the hashes in a cluster's objects change when the cluster is copied to another namespace.
 
-It calls the operator's own builders. If it misses a hash, the operator corrects each copy, which only takes time.
+It calls the operator's own builders. If it misses a hash, the operator corrects each copy, and the benchmark fails.
 """
 
 import base64
@@ -57,14 +57,18 @@ class Digests:
         self._applied = derive_state(original).applied
         self._login = proxy_login(original)
 
-    def compute(self, namespace: str, uid: str, secrets: Secrets) -> list[str]:
-        """Return the values for an EtcdCluster with this namespace, UID and Secrets, always in the same order."""
+    def compute(self, namespace: str, uids: Mapping[str, str], secrets: Secrets) -> list[str]:
+        """Return the values for an EtcdCluster with this namespace and these Secrets, always in the same order.
+
+        Args:
+            uids: The UIDs of the copy by those of the original. It is empty for the original.
+        """
         names = replace(self._applied.names, namespace=namespace)
         mounted = (secrets[names.peer_certificate], secrets[names.server_certificate])
         applied = replace(
             self._applied,
             names=names,
-            uid=uid,
+            uid=uids.get(self._applied.uid, self._applied.uid),
             live_claim_metadata=None,
             peer_ca_digest=trust_digest(mounted[0]["ca.crt"]),
             client_ca_digest=trust_digest(mounted[1]["ca.crt"]),
@@ -73,7 +77,7 @@ class Digests:
         applied = replace(
             applied,
             member_records={
-                member: replace(record, template_hash=applied.template_hash)
+                member: replace(record, template_hash=applied.template_hash, claim=uids.get(record.claim, record.claim))
                 for member, record in applied.member_records.items()
             },
         )

@@ -135,7 +135,10 @@ def measure_size(simulation: Simulation, settings: Settings, original: copies.Or
         log(f"The operator observed {total} clusters in {result.restart_s} s.")
     with report_failure("the steady state"):
         wait_until_queue_is_short(cluster)
-        log(f"Requests since the restart: {audit.breakdown(read_until_quiet(simulation.audit_log), per=1)}")
+        sent = read_until_quiet(simulation.audit_log)
+        log(f"Requests since the restart: {audit.breakdown(sent, per=1)}")
+        corrected = {item.namespace for item in sent if (item.verb, item.resource) == ("patch", "statefulsets")}
+        assert not corrected, f"The operator had to correct {len(corrected)} copies. Update fleet/digests.py."
         result.clusters = sum(
             is_ready(etcd) for etcd in cluster.list("etcdclusters") if etcd["metadata"]["name"] == NAME
         )
