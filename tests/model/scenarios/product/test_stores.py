@@ -82,6 +82,20 @@ def test_hanging_store_test_does_not_delay_a_backup(world: Simulation) -> None:
     assert len(world.store.all("EtcdBackup")) == 1
 
 
+def test_hanging_store_test_names_its_pod(world: Simulation) -> None:
+    world.jobs.hang = True
+    world.user.schedule("a", 2)
+    world.run(4, seconds=60)
+    assert world.status(*SCHEDULE)["message"] == "Testing the store."
+    world.run(3, seconds=60)
+    (pod,) = world.store.all("Pod", {PURPOSE_LABEL: Purpose.STORE})
+    assert world.phase(*SCHEDULE) == "Degraded"
+    assert f"kubectl logs {pod['metadata']['name']}" in world.status(*SCHEDULE)["message"]
+    world.jobs.hang = False
+    world.run(4)
+    assert world.is_ready(*SCHEDULE)
+
+
 def test_retention_reports_locked_backups_and_deletes_them_afterward(world: Simulation) -> None:
     world.bucket.lock_period = timedelta(hours=6)
     world.user.schedule("a", 1)

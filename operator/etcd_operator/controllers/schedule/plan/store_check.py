@@ -5,6 +5,7 @@ It then reports what the store already has.
 """
 
 from dataclasses import replace
+from datetime import timedelta
 
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.schedule import EtcdBackupSchedule, ScheduleInternal
@@ -17,6 +18,9 @@ from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.helper.settings import layer_settings
 from etcd_operator.core.problem import Problem, sentences
 from etcd_operator.core.steps import Plan
+
+#: A test takes seconds, and retries a store that does not answer for about a minute.
+_OVERDUE_MINUTES = 5
 
 
 def store_check_task(schedule: EtcdBackupSchedule, cluster: ProtectedEtcd) -> StoreTask:
@@ -83,6 +87,9 @@ def plan_store_check(observed: Observation) -> Plan:
         return Plan(steps=check.cleanup_steps(), problem=problem)
     if cause := check.describe_problem(observed.at):
         problem = failed_check(cause)
+    elif check.pod and check.pod.age(observed.at) > timedelta(minutes=_OVERDUE_MINUTES):
+        name = check.pod.name
+        problem = failed_check(f"Pod {name} has no result after {_OVERDUE_MINUTES} minutes. Run `kubectl logs {name}`.")
     # After a failed attempt, a watch reports the next one.
     delay = None if check.result else STORE_POD_POLL_SECONDS
     return Plan(steps=check.steps(), problem=replace(problem, requeue_after=delay))
