@@ -20,7 +20,7 @@ def adopt_volumes(kubectl: Kubectl, name: str, *, yes: bool, dry_run: bool) -> N
     config_maps = kubectl.items("configmaps", Names(name=name, namespace=namespace.name, domain="").config_map)
     check_handover(name, namespace.name, orphans, claims, KubeObject(config_maps[0]) if config_maps else None)
     terminal.note(f"EtcdCluster {name} in namespace {namespace.name} (context {kubectl.current_context()}):")
-    for consequence in describe_handover(orphans):
+    for consequence in describe_handover(orphans, namespace):
         terminal.note(f"  - {consequence}")
     if dry_run:
         return

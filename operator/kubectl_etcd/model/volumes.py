@@ -3,7 +3,12 @@
 from collections.abc import Mapping
 
 from etcd_operator.core.kube.names import CLAIM_UID, CLUSTER_ID, Manifest, object_labels
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, record_of
+from etcd_operator.core.kube.retained_volumes import (
+    PersistentVolume,
+    describe_orphan_age,
+    identify_namespace,
+    record_of,
+)
 from etcd_operator.core.kube.views import Claim, KubeObject
 from kubectl_etcd.errors import CommandError
 
@@ -33,12 +38,13 @@ def check_handover(
         )
 
 
-def describe_handover(orphans: Mapping[str, PersistentVolume]) -> list[str]:
+def describe_handover(orphans: Mapping[str, PersistentVolume], namespace: KubeObject) -> list[str]:
     created_at = next(iter(orphans.values())).namespace_id.partition("/")[0]
     return [
         *(f"PVC {name} will be bound to PersistentVolume {volume.name}." for name, volume in sorted(orphans.items())),
-        f"The data is from an earlier namespace with this name, which was created at {created_at}.",
-        "Everyone who can create pods in the namespace can then read it. Check that the namespace has the same owner.",
+        f"The volumes are from an earlier namespace with this name, which was created at {created_at}.",
+        describe_orphan_age(identify_namespace(namespace)),
+        "Everyone who can create pods in the namespace can then read them. Check that it has the same owner.",
     ]
 
 

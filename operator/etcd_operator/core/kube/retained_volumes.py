@@ -64,6 +64,11 @@ def identify_namespace(namespace: KubeObject) -> str:
     return f"{namespace.metadata['creationTimestamp']}/{namespace.uid}"
 
 
+def describe_orphan_age(namespace_id: str) -> str:
+    """Say how recent orphaned volumes can be. `namespace_id` is that of the present namespace."""
+    return f"They have no write after {namespace_id.partition('/')[0]}, so a later backup has newer data."
+
+
 def record_of(live: KubeObject) -> dict[str, str | None]:
     """Return the record of a claim or a volume. As in a merge patch, an absent key has the value None."""
     return {key: live.annotations.get(key) for key in RECORD_KEYS}

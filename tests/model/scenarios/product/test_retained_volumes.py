@@ -154,6 +154,23 @@ def test_cluster_that_waits_for_its_backup_names_the_volumes(world: Simulation) 
     assert_serves(world, keys)
 
 
+def test_offer_of_volumes_that_a_later_cluster_has_outlived_says_how_old_they_are(world: Simulation) -> None:
+    start_cluster(world)
+    stop_writing(world)
+    lose_namespace(world)
+    apply_again(world)
+    recreated_at = world.store.get("Namespace", "ns")["metadata"]["creationTimestamp"]
+    world.user.accept_other_data("a")
+    assert_serves(world, frozenset())
+    world.user.delete(*CLUSTER)
+    for claim in world.store.all(CLAIM):
+        world.user.delete(CLAIM, claim["metadata"]["name"])
+    world.settle()
+    world.user.create_cluster("a", bootstrap={"from": FROM_SCHEDULE})
+    world.settle()
+    assert f"They have no write after {recreated_at}" in world.status(*CLUSTER)["message"]
+
+
 def test_cluster_from_before_the_upgrade_gets_its_volumes_retained(world: Simulation) -> None:
     start_cluster(world)
     before, pods = volumes(world), [raw["metadata"]["uid"] for raw in world.store.all("Pod")]

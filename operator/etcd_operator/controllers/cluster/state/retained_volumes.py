@@ -8,7 +8,13 @@ from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation, ObservedVolumes
 from etcd_operator.core.apiserver.served_data import describe_consent
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, record_of, release_patch, retention_patch
+from etcd_operator.core.kube.retained_volumes import (
+    PersistentVolume,
+    describe_orphan_age,
+    record_of,
+    release_patch,
+    retention_patch,
+)
 from etcd_operator.core.kube.views import Claim
 from etcd_operator.core.problem import list_names
 
@@ -67,6 +73,7 @@ def offer_orphans(observed: Observation) -> str | None:
     has_new_claims = any(claim.volume_name not in volumes for claim in observed.objects.claims.values())
     first = "delete this EtcdCluster and its new PVCs, and " if has_new_claims else ""
     return (
-        f"A deleted namespace left the cluster's last data in PersistentVolumes {list_names(volumes, limit=3)}. To use "
-        f"them, {first}have an administrator run 'kubectl etcd adopt-volumes {metadata.name} -n {metadata.namespace}'."
+        f"A deleted namespace left the cluster's data in PersistentVolumes {list_names(volumes, limit=3)}. "
+        f"{describe_orphan_age(observed.volumes.namespace_id)} To use them, "
+        f"{first}have an administrator run 'kubectl etcd adopt-volumes {metadata.name} -n {metadata.namespace}'."
     )
