@@ -72,6 +72,8 @@ _WATCH_STALL_SECONDS: Final = 30.0
 _BACKPRESSURE_SECONDS: Final = 3.0
 #: How often the store is listed again, to notice files that were deleted, marked as invalid, or added by others.
 LIST_SECONDS: Final = 300.0
+#: The pod that a new recorder replaces stores its last segment after the new one's first listing, and within this time.
+HANDOVER_SECONDS: Final = 30.0
 #: A segment folder with more names is listed less often, but at least every five hours.
 NAMES_PER_LISTING: Final = 600
 _MAX_SKIPPED_LISTINGS: Final = 59
@@ -475,6 +477,8 @@ class Recorder:
 
     async def _list_forever(self) -> None:
         await self._list_backups()
+        await asyncio.sleep(HANDOVER_SECONDS)
+        await self._list_segments()
         while True:
             await asyncio.sleep(LIST_SECONDS)
             await self._list_store()

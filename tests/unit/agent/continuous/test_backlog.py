@@ -87,6 +87,17 @@ async def until(is_true: Callable[[], bool]) -> None:
         await asyncio.sleep(0.01)
 
 
+async def test_new_recorder_soon_reports_the_last_segment_of_the_pod_that_it_replaces(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(recorder, "HANDOVER_SECONDS", 0.5)
+    store = Folder(tmp_path / "store")
+    async with recording(store, tmp_path / "new") as new:
+        async with recording(store, tmp_path / "old") as old:
+            old.feed(2)
+        await until(lambda: new.report().recording.last_revision("ns.e1") == 2)
+
+
 @pytest.mark.parametrize("failures", [0, 3])
 async def test_stopped_recorder_uploads_for_as_long_as_that_succeeds(
     store: SlowStore, tmp_path: Path, failures: int
