@@ -78,7 +78,8 @@ class Comparer:
         self._notes.append(without_foreign_objects(self.selection, foreign)[1])
         self._notes.append(self.left_out.describe())
         if hidden_count:
-            self._notes.append(f"Not counted: {count_of(hidden_count, 'object')} of which only the status differs.")
+            hidden = count_of(hidden_count, "object")
+            self._notes.append(f"Not counted: {hidden} of which only the status or managedFields differ.")
 
     def _read(self) -> Generator[Message, None, None]:
         if self.options.file:
