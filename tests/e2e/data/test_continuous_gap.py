@@ -1,18 +1,21 @@
-"""A deletion that is too large to record is found in the next base backup, and a revision of the gap is restored."""
+"""The recorder is interrupted: by a deletion that is too large to record, or by a stop while it starts."""
 
 import json
+from functools import partial
 
 import grpc
 import pytest
 from aetcd import rpc
 
+from devtools.kube import Snapshot
 from devtools.plugin import Plugin
 from devtools.s3_server import S3Server
 from e2e.framework.backups import restore, start_recording, stored_files, wait_restore_state
 from e2e.framework.cluster import Etcd
 from etcd_operator.clients.etcd.client import EtcdClient, open_channel
 from etcd_operator.core.etcd.model import Endpoint
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.helper.pod import Purpose
+from etcd_operator.core.kube.names import PURPOSE_LABEL, Manifest
 
 pytestmark = pytest.mark.slow
 
@@ -59,3 +62,20 @@ def test_gap_is_filled_by_the_next_base_backup(etcd: Etcd, s3: S3Server) -> None
     restore(etcd, "rewind", clusterRef={"name": "a"}, safetySnapshot=False, **source)
     wait_restore_state(etcd, "rewind", "Completed")
     assert etcd.etcdctl("get", "", "--prefix", "--print-value-only").split("\n") == ["the deletion", "old"]
+
+
+def test_recorder_that_is_stopped_while_it_starts_does_not_use_its_grace_period(etcd: Etcd, s3: S3Server) -> None:
+    etcd.create(members=1)
+    start_recording(etcd, s3)
+    slow_start = {"spec": {"helpers": {"resources": {"limits": {"cpu": "100m"}}}}}
+    kubectl = partial(etcd.cluster.kubectl, "-n", etcd.namespace)
+    kubectl("patch", "etcdbackupschedule/a", "--type=merge", "-p", json.dumps(slow_start))
+
+    def find_starting(pods: Snapshot) -> list[str]:
+        containers = ((name, item) for name, pod in pods.items() for item in pod["status"].get("containerStatuses", ()))
+        return [name for name, item in containers if "running" in item["state"] and not item["started"]]
+
+    labels = f"{PURPOSE_LABEL}={Purpose.RECORDER}"
+    pod = find_starting(etcd.cluster.wait_for(find_starting, "pods", etcd.namespace, labels=labels))[0]
+    kubectl("delete", "pod", pod, "--wait=false")
+    etcd.cluster.wait_for(lambda pods: pod not in pods, "pods", etcd.namespace, labels=labels, timeout=45)
