@@ -106,6 +106,8 @@ def recorder_deployment(
     container = with_report_port(store_container(access, image, "recorder", "record"))
     container["resources"]["limits"]["memory"] = _RECORDER_MEMORY_LIMIT
     container["startupProbe"] = startup_probe(PROGRESS_PORT)
+    # PID 1 ignores SIGTERM until it has a handler. The recorder installs that before it opens its port.
+    container["lifecycle"] = {"preStop": _wait_action(PROGRESS_PORT, "True", 30, "The recorder has not started.")}
     for probe in ("startupProbe", "livenessProbe"):
         container[probe]["terminationGracePeriodSeconds"] = _FROZEN_GRACE_SECONDS
     pod = helper_pod(
@@ -146,18 +148,25 @@ def startup_probe(port: int, wait_seconds: int = 30) -> Manifest:
 
     Until then, a rollout keeps the old pod. During an outage of the store, that may hold the only copy of some writes.
     """
+    has_listed = 'json.load(connection.makefile())["recording"] is not None'
+    timing = {"periodSeconds": 1, "timeoutSeconds": wait_seconds + 10, "failureThreshold": 120}
+    return {**_wait_action(port, has_listed, wait_seconds, "The recorder has not listed the store yet."), **timing}
+
+
+def _wait_action(port: int, condition: str, wait_seconds: int, failure: str) -> Manifest:
+    """Build an action that waits until the recorder accepts a `connection` for which the Python expression is true."""
     program = f"""
 import contextlib, json, socket, sys, time
 deadline = time.monotonic() + {wait_seconds}
 while time.monotonic() < deadline:
     with contextlib.suppress(OSError):
-        if json.load(socket.create_connection(("127.0.0.1", {port})).makefile())["recording"] is not None:
+        connection = socket.create_connection(("127.0.0.1", {port}))
+        if {condition}:
             sys.exit()
     time.sleep(0.2)
-sys.exit("The recorder has not listed the store yet.")
+sys.exit({failure!r})
 """
-    timing = {"periodSeconds": 1, "timeoutSeconds": wait_seconds + 10, "failureThreshold": 120}
-    return {"exec": {"command": ["python3", "-S", "-c", program]}, **timing}
+    return {"exec": {"command": ["python3", "-S", "-c", program]}}
 
 
 def recorder_policy(schedule: EtcdBackupSchedule, cluster: ProtectedEtcd, operator_namespace: str) -> Manifest | None:
