@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -132,8 +133,9 @@ def run_checks(*commands: Sequence[str]) -> Tally:
 
 
 def names_test_files(arguments: Sequence[str]) -> bool:
-    """Return whether the pytest arguments include a test path."""
-    return any(argument.startswith("tests/") for argument in arguments)
+    """Return whether the pytest arguments include a path of tests to run."""
+    pairs = pairwise(["", *arguments])
+    return any(path.startswith("tests/") and flag not in ("--ignore", "--deselect") for flag, path in pairs)
 
 
 def pytest_command(layer: str, options: Options) -> list[str]:

@@ -296,3 +296,9 @@ def test_time_limit_of_a_soak_exceeds_its_duration() -> None:
 def test_invalid_selection_is_rejected(argv: list[str]) -> None:
     with pytest.raises(SystemExit):
         runner.parse(argv)
+
+
+@pytest.mark.parametrize("flag", ["--ignore", "--deselect"])
+def test_excluded_path_does_not_replace_the_layer(flag: str) -> None:
+    options = runner.parse(["e2e", "--", flag, "tests/e2e/test_a.py"])
+    assert "tests/e2e" in runner.pytest_command("e2e", options)
