@@ -49,8 +49,8 @@ from etcd_operator.runtime.watches.watcher import Watcher, WatchTrial
 
 #: One `kubectl apply` installs both the CRDs and the operator, so the CRDs may appear slightly later.
 CRD_WAIT_SECONDS = 30.0
-#: How long reconciles may continue after SIGTERM. The time is short, so that a standby replica can take over within two
-#: seconds. A reconcile is safe to cancel at any point.
+#: How long reconciles may continue after SIGTERM. The time is short, so that a standby replica takes over promptly.
+#: A reconcile is safe to cancel at any point.
 STOP_GRACE_SECONDS = 0.7
 #: How long to wait for the watches to stop after the Lease is released.
 WATCHES_GRACE_SECONDS = 2.0

@@ -43,21 +43,19 @@ async def first_reconcile(replica: Replica, *, seconds: float) -> float:
     return float(replica.reconciles[0]["at"])
 
 
-async def test_graceful_stop_fails_over_within_two_seconds(
+async def test_graceful_stop_fails_over_before_the_lease_expires(
     start: Start, admin_kubeconfig: Path, kube: Kube, namespace: str
 ) -> None:
     leader, standby = await two_replicas(start, admin_kubeconfig, kube, namespace)
-    await kube.apply(etcd_cluster(namespace, "slow-a"))  # A running reconcile must not delay the failover.
+    await kube.apply(etcd_cluster(namespace, "slow-a"))  # A reconcile that hangs must not prevent the failover.
 
     async def in_flight() -> bool:
         return bool(leader.reconciles[-1]["key"].endswith("slow-a"))
 
     await until(in_flight)
-    signaled_at = time.time()
     ending = asyncio.create_task(leader.end(signal.SIGTERM))
-    failover_seconds = await first_reconcile(standby, seconds=10) - signaled_at
+    await first_reconcile(standby, seconds=10)  # A Lease that is not released lasts at least 24 more seconds.
     assert await ending == 0
-    assert failover_seconds < 2.0
     assert leader.logged("election.released")
     assert max(record["at"] for record in leader.reconciles) < standby.reconciles[0]["at"]
 

@@ -6,7 +6,7 @@ metadata:
   labels:
     {{- include "external-etcd-operator.labels" . | nindent 4 }}
 spec:
-  # One replica is the leader. The standby takes over within 20 seconds of a crash, or 2 seconds of a shutdown.
+  # One replica is the leader. The standby takes over seconds after a shutdown, or when the Lease expires after a crash.
   replicas: {{ .Values.replicas }}
   selector:
     matchLabels:
