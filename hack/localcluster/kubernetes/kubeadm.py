@@ -66,7 +66,8 @@ def init_config(node: Node, certificate_key: str = "") -> str:
 
 def _cluster_config(state: ClusterState) -> dict[str, Any]:
     # A single control plane needs no leader election, which would make it wait for the old lease after a restart.
-    election_args = {"leader-elect": "false"} if state.control_planes == 1 else {}
+    # With an external etcd, kubeadm's default stays, because a restore restarts the controllers through their Lease.
+    election_args = {"leader-elect": "false"} if state.control_planes == 1 and not state.etcd_servers else {}
     planes = [node.address for node in nodes_of(state) if node.is_control_plane]
     lb = balancer.for_cluster(state)
     cluster: dict[str, Any] = {

@@ -195,6 +195,11 @@ def test_ha_cluster_uses_balancer_and_leader_election() -> None:
         assert "leader-elect" not in {argument["name"] for argument in config[program]["extraArgs"]}
 
 
+def test_single_control_plane_with_an_external_etcd_uses_leader_election() -> None:
+    config = by_kind(kubeadm.init_config(nodes_of(EXTERNAL)[0]))["ClusterConfiguration"]
+    assert "leader-elect" not in {argument["name"] for argument in config["controllerManager"]["extraArgs"]}
+
+
 def test_single_control_plane_has_no_ha_settings() -> None:
     config = by_kind(kubeadm.init_config(nodes_of(SINGLE_CONTROL_PLANE)[0]))
     assert "controlPlaneEndpoint" not in config["ClusterConfiguration"]
