@@ -90,6 +90,7 @@ class OrdinaryLife:
         return [victim] if self._accident in ("namespace", "crd") else [victim, f"--kube-namespace={self.shop}"]
 
     def check(self, preview: str) -> None:
+        self._wait_for_controllers()
         time.sleep(_RESYNC_SECONDS)
         self._settle()
         after = self._inventory()
@@ -114,9 +115,7 @@ class OrdinaryLife:
 
     def check_return(self) -> None:
         """Check the cluster after all its data has returned to `moment`, and the controllers have started again."""
-        self._cluster.kubectl("create", "deployment", self.shop, "--image=none", "--replicas=0", "-n", "default")
-        observed = "--for=jsonpath={.status.observedGeneration}"
-        self._cluster.kubectl("wait", f"deployment/{self.shop}", "-n", "default", observed, "--timeout=2m", timeout=130)
+        self._wait_for_controllers()
         time.sleep(2 * _RESYNC_SECONDS)
         self._settle()
         uids = {key: uid for key, (uid, _) in self._inventory().items()}
@@ -207,6 +206,12 @@ class OrdinaryLife:
             _object("CustomResourceDefinition", self._crd, "apiextensions.k8s.io/v1", spec=spec | {"versions": served})
         )
         self._cluster.wait_until_established(self._crd)
+
+    def _wait_for_controllers(self) -> None:
+        """Until they have restarted, a restored status looks healthy. The kubelet's backoff can take five minutes."""
+        self._cluster.kubectl("create", "deployment", self.shop, "--image=none", "--replicas=0", "-n", "default")
+        observed = "--for=jsonpath={.status.observedGeneration}"
+        self._cluster.kubectl("wait", f"deployment/{self.shop}", "-n", "default", observed, "--timeout=6m", timeout=370)
 
     def _settle(self) -> None:
         for namespace in (self.shop, self._neighbor):
