@@ -1,5 +1,6 @@
 """An exhausted backend quota is reported, and writes resume as soon as space is available."""
 
+import itertools
 import time
 
 import pytest
@@ -15,39 +16,35 @@ pytestmark = pytest.mark.slow
 QUOTA_EXHAUSTED_WORDS = ("NoSpaceAlarm", "Raise spec.options.quotaBackendBytes")
 
 
-def exhaust_quota(etcd: Etcd, *, keys: int) -> int:
-    """Write to `keys` keys in turn until the quota is exhausted, and return the last revision.
+def exhaust_quota(etcd: Etcd, *, keys: int) -> None:
+    """Write to `keys` keys in turn until the quota is exhausted.
 
     The members release unused space in the meantime, so this can take several attempts.
     """
-    deadline, last = time.monotonic() + 60, 0
+    deadline = time.monotonic() + 60
     while not find_condition_text(etcd.get(), *QUOTA_EXHAUSTED_WORDS):
         assert time.monotonic() < deadline, etcd.status()
-        last = max(last, etcd.call_member("a-1", lambda client, endpoint: write(client, endpoint, keys)))
-    return last
+        etcd.call_member("a-1", lambda client, endpoint: write(client, endpoint, keys))
 
 
-async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> int:
-    """Write until etcd has no space. Return the last revision, or 0 if the first write fails.
+async def write(client: EtcdClient, endpoint: Endpoint, keys: int) -> None:
+    """Write until etcd has no space.
 
     A timeout also ends the writing. Raft drops a proposal while the leadership moves for a defragmentation.
     """
-    revision, number = 0, 0
-    while True:
+    for number in itertools.count():
         try:
-            revision = await client.put(
-                endpoint, f"/registry/configmaps/shop/big-{number % keys}".encode(), bytes(2**16)
-            )
+            await client.put(endpoint, f"/registry/configmaps/shop/big-{number % keys}".encode(), bytes(2**16))
         except EtcdError as error:
             if error.kind not in (ErrorKind.NO_SPACE, ErrorKind.TIMEOUT, ErrorKind.NO_LEADER):
                 raise
-            return revision
-        number += 1
+            return
 
 
 def test_writes_resume_after_compaction_or_quota_increase(etcd: Etcd) -> None:
     etcd.create(options={"quotaBackendBytes": "16Mi"})
-    last = exhaust_quota(etcd, keys=1)
+    exhaust_quota(etcd, keys=1)
+    last = etcd.revision()  # etcd can apply a write and still answer that it has no space.
     assert etcd.status()["phase"] == "Unavailable"
     report = Plugin(etcd.cluster.kubeconfig, etcd.namespace).run("usage", etcd.name)
     assert report.splitlines()[1].startswith("Largest: configmaps in namespace shop")

@@ -47,12 +47,12 @@ def test_history_and_restores_match_the_model_of_etcd(etcd: Etcd, local: LocalCl
         revisions = []  # one from the middle of each operation, and the last one
         with run_traffic(program, etcd, folder):
             for operation in (scale_up_and_down, restart_members, defragment, replace_member):
-                before = read_revision(etcd)
+                before = etcd.revision()
                 operation(etcd)
-                after = read_revision(etcd)
+                after = etcd.revision()
                 assert after > before, f"no write succeeded during {operation.__name__}"
                 revisions.append((before + after + 1) // 2)
-        revisions.append(read_revision(etcd))
+        revisions.append(etcd.revision())
 
         copy_wal(etcd, local, folder / "data")
         verdict = check_history(program, folder, [*revisions, *(revision - 1 for revision in revisions)])
@@ -126,11 +126,6 @@ def replace_member(etcd: Etcd) -> None:
         timeout=120,
     )
     etcd.wait_reconciled()
-
-
-def read_revision(etcd: Etcd) -> int:
-    """Return the current revision, with a linearizable read."""
-    return int(json.loads(etcd.etcdctl("get", "any", "--write-out=json"))["header"]["revision"])
 
 
 def copy_wal(etcd: Etcd, local: LocalCluster, data_dir: Path) -> None:

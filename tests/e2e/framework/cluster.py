@@ -349,6 +349,10 @@ class Etcd:
         """Read a key linearizably. Return "" if it does not exist."""
         return self.etcdctl("get", key, "--print-value-only")
 
+    def revision(self) -> int:
+        """Read the current revision linearizably."""
+        return int(json.loads(self.etcdctl("get", "any", "--write-out=json"))["header"]["revision"])
+
     def read_from(self, member: str, key: str) -> str:
         """Read a key from one member's local data. Return "" if it does not exist."""
         value = self.call_member(member, lambda client, endpoint: client.get(endpoint, key.encode(), serializable=True))
