@@ -63,6 +63,7 @@ def test_changed_missing_and_extra_files_are_detected(tmp_path: Path) -> None:
     assert generate.find_outdated_files(tmp_path) == [name, Path("crds/stray.yaml")]
 
 
+@pytest.mark.merge
 def test_generated_yaml_round_trips() -> None:
     assert yaml.safe_load(generate.manifest_text(MANIFEST)) == MANIFEST
 

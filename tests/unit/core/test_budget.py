@@ -34,6 +34,7 @@ def count_values(value: Any) -> int:
     return max(1, len(value)) + sum(map(count_values, value.values() if isinstance(value, dict) else value))
 
 
+@pytest.mark.merge
 @given(DOCUMENTS, st.sampled_from([0, 16 * KIB - 9]))
 @settings(max_examples=100, deadline=None, derandomize=True)
 def test_scan_agrees_with_the_parser(value: Any, padding: int) -> None:

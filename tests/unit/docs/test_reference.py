@@ -28,6 +28,7 @@ def test_undocumented_chart_value_is_rejected() -> None:
         render_values("image:\n  # -- Tag.\n  tag: a\n  digest: b\n")
 
 
+@pytest.mark.merge
 def test_api_reference_omits_the_internal_status() -> None:
     page = render_pages()["etcdbackupschedule"]
     assert "`lastBackup`" in page

@@ -58,6 +58,7 @@ def test_failed_restore_is_not_reported_as_a_result() -> None:
         backup._time_phases(ScriptedCluster("Staging", "Failed"), "EtcdRestore", "etcdrestores", {})
 
 
+@pytest.mark.merge
 def test_write_gap_includes_the_time_after_the_restore_has_completed(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster, outage_seconds = ScriptedCluster("Staging", "Stopping", "Starting", "Completed"), 0.4
 

@@ -9,6 +9,7 @@ from devtools.bench.store.recording import RecordedStore
 from devtools.bench.store.workload import HOUR_SECONDS, Workload
 
 
+@pytest.mark.merge
 def test_computed_keys_are_the_result_of_the_writes() -> None:
     workload = Workload(rate=1)
     end = workload.revision_at(HOUR_SECONDS + 500)

@@ -4,6 +4,8 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from devtools.project import ROOT
 
 TESTS = ROOT / "tests"
@@ -18,6 +20,7 @@ def imported_names(path: Path) -> Iterator[str]:
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
 
 
+@pytest.mark.merge
 def test_no_module_imports_a_test_file() -> None:
     """Move a shared helper to `tests/support`, or to a module beside the tests that use it."""
     test_modules = {".".join(path.relative_to(TESTS).with_suffix("").parts) for path in TESTS.rglob("test_*.py")}

@@ -26,23 +26,27 @@ async def past(tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: 
     return past
 
 
+@pytest.mark.merge
 def test_time_before_the_window_is_refused(past: Past) -> None:
     with pytest.raises(CommandError, match=r"outside the recovery window\. The nearest recovery point is"):
         past.read("get", *SELECTION, f"--at={time_of(18)}")
     assert '"n": "12"' in past.read("get", *SELECTION, "--from=base-e1-13", "-ojson")[0]
 
 
+@pytest.mark.merge
 def test_listing_shows_one_window_and_no_problem(past: Past) -> None:
     output = "".join(past.read("backups", "--verify=Checksum"))
     assert (output.count("Restorable"), output.count("ChecksumOK"), "missing" in output) == (1, 3, False)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("selection", [SELECTION, ()], ids=["changes", "summary"])
 def test_history_calls_the_time_before_the_window_no_gap(past: Past, selection: tuple[str, ...]) -> None:
     output = past.read("history", SINCE_START, *selection)[0]
     assert (output.count("Outside the recovery window"), "gap" in output.lower()) == (2, False)
 
 
+@pytest.mark.merge
 async def test_gap_within_the_window_is_still_one(past: Past) -> None:
     await past.back_up(compaction=past.put("configmaps/shop/web", stored_object("ConfigMap")))
     (summary,) = documents(past.read("history", SINCE_START, "-ojson")[0])

@@ -95,6 +95,7 @@ def test_deleted_object_is_read_from_the_history_of_a_file(past: Past) -> None:
             past.run("get", f"--from-file={save(past, compaction=revision - 1)}", "deploy/web", f"--at={at}")
 
 
+@pytest.mark.merge
 def test_two_files_are_compared(past: Past) -> None:
     past.put("/app/mode", b"good")
     past.put("secrets/shop/token", stored_object("Secret", data={"token": "b2xk"}))

@@ -84,6 +84,7 @@ def test_nothing_is_printed_if_the_last_named_object_is_missing(past: Past) -> N
     assert past.capsys.readouterr().out == ""
 
 
+@pytest.mark.merge
 def test_long_list_is_not_held_in_memory(past: Past) -> None:
     for number in range(200):
         past.put(f"configmaps/shop/{number}", stored_object("ConfigMap", data={"a": "x" * 100_000}))

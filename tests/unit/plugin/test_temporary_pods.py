@@ -70,6 +70,7 @@ def test_agent_without_a_protocol_version_is_explained() -> None:
         run(agent_error(f"python -m etcd_operator.agent: error: unrecognized arguments: {PLUGIN_PROTOCOL_FLAG}"))
 
 
+@pytest.mark.merge
 def test_agent_keeps_running_after_it_has_printed_its_result(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "etcd_operator.agent", "read-log", str(tmp_path), "--result=/dev/null"]
     with subprocess.Popen(

@@ -59,6 +59,7 @@ async def test_latest_point_is_refused(past: Past, segment: Path, name: str) -> 
     assert (await select_point(Query(target=Target(revision=3)), past.store))["replayed_revision"] == 3
 
 
+@pytest.mark.merge
 def test_plugin_lists_the_file_and_reads_no_older_data_instead(past: Past, segment: Path) -> None:
     renamed = segment.rename(segment.with_suffix(".lz4"))
     path = f"{renamed.parent.name}/{renamed.name}"
@@ -98,6 +99,7 @@ def test_names_are_escaped_and_limited() -> None:
     assert (len(listed), listed[-2], listed[-1][45:]) == (MAX_UNRECOGNIZED_FILES, ranges[-1], "\\x1b\\udcff")
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("content", [zstd.compress(b"etcd-segment-2\nrecords"), b"another compression"])
 async def test_segment_of_another_version_is_not_damaged(past: Past, segment: Path, content: bytes) -> None:
     parsed = Segment.parse(segment.name)

@@ -30,6 +30,7 @@ def dump(document: Any, **options: Any) -> str:
     return text.removesuffix("\n")
 
 
+@pytest.mark.merge
 @settings(max_examples=300, derandomize=True, deadline=None, database=None)
 @given(OBJECTS, st.booleans())
 @example({"a": [0.0, -0.0, 1, True, 1.0, "1"]}, False)
@@ -40,6 +41,7 @@ def test_text_is_that_of_pyyaml(document: Any, is_for_diff: bool) -> None:
     assert to_yaml(document, **options) == dump(document, **options)
 
 
+@pytest.mark.merge
 @settings(max_examples=100, derandomize=True, deadline=None, database=None)
 @given(st.lists(OBJECTS, min_size=1, max_size=3), st.sampled_from(["json", "yaml"]))
 @example([{"items": "text\n\n"}, {"a": "text\n..."}, {"a": "text\n\n"}], "yaml")

@@ -5,6 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable
 
+import pytest
 import structlog
 
 from etcd_operator.clients.kube.errors import Conflict
@@ -58,6 +59,7 @@ async def test_hanging_key_times_out_without_blocking_others() -> None:
     await dispatcher.stop(grace=0.1)
 
 
+@pytest.mark.merge
 async def test_failed_reconcile_is_retried_with_changed_flag() -> None:
     calls: list[bool] = []
     done = asyncio.Event()

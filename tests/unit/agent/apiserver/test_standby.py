@@ -254,6 +254,7 @@ def test_manifest_that_kubeadm_wrote_during_the_wait_is_kept(node: Node) -> None
     assert static_pod.read(node.manifest)["metadata"]["annotations"]["upgraded"] == "yes"
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("reboot", [False, True])
 def test_switch_finishes_after_a_crash_at_any_point(tmp_path: Path, reboot: bool) -> None:
     for crash_points in itertools.count():

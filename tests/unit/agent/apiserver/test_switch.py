@@ -542,6 +542,7 @@ def assert_rolled_back(node: Node, scenario: Scenario, before: dict[str, bytes])
     assert node.accepts(node.flags, node.ca)
 
 
+@pytest.mark.merge
 @pytest.mark.sampled(every=6)
 @pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=SCENARIOS)
 @pytest.mark.parametrize("becomes_ready", [True, False])
@@ -606,6 +607,7 @@ def test_rollback_skips_manifest_that_never_became_ready(node: Node) -> None:
     assert node.file_contents() == files_before
 
 
+@pytest.mark.merge
 def test_last_good_manifest_survives_two_killed_runs(tmp_path: Path) -> None:
     """One run is killed while waiting, the next (with another plan) at any point. Only the original manifest works."""
     other = plan(flags=NEW_FLAGS | {"etcd-prefix": "/other"}, allow_different_data=True)
@@ -651,6 +653,7 @@ def test_concurrent_manifest_change_is_preserved(node: Node) -> None:
     assert node.manifest == upgraded(2)
 
 
+@pytest.mark.merge
 def test_partial_change_is_undone_before_refusal(tmp_path: Path) -> None:
     scenario = SCENARIOS["other etcd"]
     for crash_points in itertools.count():

@@ -348,6 +348,7 @@ async def test_progress_is_served_over_tcp() -> None:
     assert await fetch_progress("127.0.0.1", port) is NoProgress.UNKNOWN
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("has_proxy", "expected"), [(False, NoProgress.SILENT), (True, NoProgress.UNKNOWN)])
 async def test_silent_pod_is_distinguished_from_a_silent_proxy(
     monkeypatch: pytest.MonkeyPatch, has_proxy: bool, expected: NoProgress

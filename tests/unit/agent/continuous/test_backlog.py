@@ -87,6 +87,7 @@ async def until(is_true: Callable[[], bool]) -> None:
         await asyncio.sleep(0.01)
 
 
+@pytest.mark.merge
 async def test_new_recorder_soon_reports_the_last_segment_of_the_pod_that_it_replaces(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -98,6 +99,7 @@ async def test_new_recorder_soon_reports_the_last_segment_of_the_pod_that_it_rep
         await until(lambda: new.report().recording.last_revision("ns.e1") == 2)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("failures", [0, 3])
 async def test_stopped_recorder_uploads_for_as_long_as_that_succeeds(
     store: SlowStore, tmp_path: Path, failures: int
@@ -108,6 +110,7 @@ async def test_stopped_recorder_uploads_for_as_long_as_that_succeeds(
     assert store.upload_count == 40
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("delay_seconds", "failures"), [(1000, 0), (0, 10**6)], ids=["hangs", "fails"])
 async def test_stopped_recorder_leaves_its_segments_to_the_next_container_if_the_store_is_away(
     store: SlowStore, tmp_path: Path, delay_seconds: float, failures: int
@@ -154,6 +157,7 @@ async def test_faulty_disk_does_not_affect_a_short_backlog(
     assert not has_blocked.is_set()
 
 
+@pytest.mark.merge
 async def test_busy_node_has_a_disk_buffer(store: SlowStore, tmp_path: Path, disk: SimpleNamespace) -> None:
     disk.free, store.failures = 17 * 2**30, 10**6
     async with recording(store, tmp_path) as running:
@@ -162,6 +166,7 @@ async def test_busy_node_has_a_disk_buffer(store: SlowStore, tmp_path: Path, dis
         assert "memory" not in running.report().problem
 
 
+@pytest.mark.merge
 async def test_buffer_that_is_limited_to_memory_is_logged_and_is_part_of_a_problem(
     store: SlowStore, tmp_path: Path, disk: SimpleNamespace, capsys: pytest.CaptureFixture[str]
 ) -> None:

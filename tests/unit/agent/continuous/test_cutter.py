@@ -50,6 +50,7 @@ ACTIONS = st.sampled_from(["write", "write", "receive", "receive large", "confir
 DELAYS_MS = st.sampled_from([1, 500, 1000, 4000, 6000, 20_000, 400_000])
 
 
+@pytest.mark.merge
 @given(st.lists(st.tuples(ACTIONS, DELAYS_MS), max_size=40))
 def test_segments_are_consecutive_and_their_times_are_never_late(steps: list[tuple[str, int]]) -> None:
     history = History()

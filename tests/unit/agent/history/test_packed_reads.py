@@ -176,6 +176,7 @@ async def test_adjacent_segments_are_one_request(packable: Packable) -> None:
     assert ranges == [(0, pack.table_bytes), (pack.head_bytes, pack.table_copy_offset)]
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("part", ["none", "table", "index", "copy of the table"])
 async def test_pack_needs_only_one_table_and_its_segments(packable: Packable, part: str) -> None:
     expected = await packable.read_everything()
@@ -185,6 +186,7 @@ async def test_pack_needs_only_one_table_and_its_segments(packable: Packable, pa
     assert await packable.read_everything() == expected
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("fault", ["emptied", "truncated", "segments damaged", "archived"])
 async def test_loose_segments_replace_an_unusable_pack(packable: Packable, fault: str) -> None:
     expected = await packable.read_everything()
@@ -242,6 +244,7 @@ async def test_unavailable_store_is_not_asked_for_each_loose_copy(
     assert all(name.endswith(".pack") for name in requested)
 
 
+@pytest.mark.merge
 async def test_another_schedule_replaces_a_damaged_segment_in_a_pack(packable: Packable) -> None:
     expected = await packable.read_everything()
     first, *_ = await packable.pack_all()

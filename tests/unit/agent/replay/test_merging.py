@@ -159,6 +159,7 @@ async def test_only_leases_with_keys_remain(replay: Replay) -> None:
     }
 
 
+@pytest.mark.merge
 async def test_large_values_and_keys_are_complete(replay: Replay) -> None:
     history, large = replay.history, random.Random(1).randbytes(MAX_READ_BYTES + 5)
     history.write({b"in base": large, large + b"1": b"", large + b"2": b""}, lease=7)
@@ -558,12 +559,14 @@ async def growing(replay: Replay, monkeypatch: pytest.MonkeyPatch) -> Replay:
     return replay
 
 
+@pytest.mark.merge
 async def test_staging_merges(growing: Replay) -> None:
     result = await stage.download_snapshot(growing.folder, "new", 2, 2**21)
     assert (result["revision"], result["keys"], result["auth_enabled"]) == (2, 1, False)
     assert [path.name for path in (growing.folder / "new.staging").iterdir()] == ["snapshot.db"]
 
 
+@pytest.mark.merge
 async def test_staging_marks_a_damaged_segment(growing: Replay) -> None:
     next(growing.folder.glob("store/auto.segments/*")).write_bytes(b"damaged")
     with pytest.raises(AgentError, match="is damaged"):
@@ -571,16 +574,19 @@ async def test_staging_marks_a_damaged_segment(growing: Replay) -> None:
     assert (await read_recording(growing.store, "auto")).reach(TIMELINE, 1) == 1
 
 
+@pytest.mark.merge
 async def test_staging_reports_a_revision_above_that_of_its_bump(growing: Replay) -> None:
     assert (await stage.download_snapshot(growing.folder, "new", 1, 2**21))["revision"] == 2
     assert not any((growing.folder / "new.staging").iterdir())
 
 
+@pytest.mark.merge
 async def test_staging_checks_the_quota_of_the_result(growing: Replay) -> None:
     with pytest.raises(AgentError, match="too much for the quota"):
         await stage.download_snapshot(growing.folder, "new", 2, 2**20)
 
 
+@pytest.mark.merge
 async def test_staging_checks_the_space_for_the_result(growing: Replay, monkeypatch: pytest.MonkeyPatch) -> None:
     usage = shutil.disk_usage(growing.folder)._replace(free=RESERVE_BYTES + 2**21)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)

@@ -87,6 +87,7 @@ async def test_canceled_task_cancels_its_call(channel: Any) -> None:
     assert call.cancelled()
 
 
+@pytest.mark.merge
 async def test_open_ended_stream_does_not_end_its_requests(channel: Any) -> None:
     messages = StreamReader(call_open_ended(channel.stream_stream("/test/echo"), b"first", timeout=0.5)).messages()
     assert await anext(messages) == b"first"

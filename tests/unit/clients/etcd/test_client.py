@@ -96,6 +96,7 @@ async def test_probe_waits_for_leader_election(leaders: list[int]) -> None:
     assert answer.status == replace(REPORT, leader_id=3)
 
 
+@pytest.mark.merge
 async def test_removed_member_does_not_delay_probe(unresponsive: Endpoint) -> None:
     """A removed member keeps responding for a while, but never has a leader again."""
 

@@ -10,6 +10,7 @@ from kubernetes.aio.client import Configuration
 from etcd_operator.clients.kube.rest import RestClient
 
 
+@pytest.mark.merge
 async def test_request_gets_a_connection_error_whenever_the_client_is_closed() -> None:
     async def disconnect(request: web.BaseRequest) -> web.Response:
         if request.transport:

@@ -347,6 +347,7 @@ def test_stacked_etcd_is_retired_only_after_every_api_server_has_left_it(migrati
     assert sum(event.startswith("StackedEtcdRetired") for event in migration.host.events) == 1
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("change", ["migration ends", "certificate is renewed", "stacked etcd is retired"])
 def test_binding_stays_bound_while_agents_restart_no_api_server(standby: Migration, change: str) -> None:
     """`kubectl etcd migrate retire`, the alerts and the GitOps health checks all read the phase."""

@@ -152,6 +152,7 @@ def test_kubeadm_nodes_follow_an_override_and_its_removal(scenario: Scenario, cr
     assert len([key for key in scenario.host.objects if key[0] == "ConfigMap"]) == 1
 
 
+@pytest.mark.merge
 def test_revert_removes_the_overrides_from_nodes_and_kubeadm_config(scenario: Scenario) -> None:
     set_overrides(scenario.host, "e")
     scenario.run_operator(CrashPoint(), lambda _: has_overrides(scenario, f"/events#{EXTERNAL_URL}"))
@@ -177,6 +178,7 @@ def revert(scenario: Scenario) -> None:
     scenario.run_operator(CrashPoint(), lambda _: not host.named("ApiServerBinding", "b")["metadata"].get("finalizers"))
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("clusters", "url"), [((), None), (("f",), THIRD_URL), (("e",), EXTERNAL_URL)])
 def test_revert_does_not_return_nodes_to_a_released_events_cluster(
     scenario: Scenario, clusters: tuple[str, ...], url: str | None
@@ -189,6 +191,7 @@ def test_revert_does_not_return_nodes_to_a_released_events_cluster(
     assert (OVERRIDES_FLAG in kubeadm_config(scenario)) == is_kept
 
 
+@pytest.mark.merge
 def test_revert_during_a_change_of_overrides_treats_all_nodes_alike(scenario: Scenario) -> None:
     replace_binding(scenario, "f")
     scenario.run_operator(CrashPoint(), lambda _: f"/events#{THIRD_URL}" in node_overrides(scenario))
@@ -197,6 +200,7 @@ def test_revert_during_a_change_of_overrides_treats_all_nodes_alike(scenario: Sc
     assert OVERRIDES_FLAG not in kubeadm_config(scenario)
 
 
+@pytest.mark.merge
 def test_kubeadm_nodes_change_to_another_cluster(scenario: Scenario) -> None:
     add_third_cluster(scenario.host)
     set_overrides(scenario.host, "e")
@@ -349,6 +353,7 @@ def test_control_plane_with_another_override_is_not_bound(
     assert_refused(scenario.host, spelling)
 
 
+@pytest.mark.merge
 @with_and_without_events
 @pytest.mark.parametrize("spelling", ["plain", "config"])
 def test_bound_control_plane_is_unchanged_until_its_other_override_is_removed(

@@ -59,6 +59,7 @@ def test_unreachable_proxy_does_not_block_drain() -> None:
     asyncio.run(gone.drain(None))
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("page", "most"), [(csv(*UP), 1), ("<html>\n<body>\n", 0)])
 async def test_slow_or_invalid_proxy_does_not_block_drain(page: str, most: int) -> None:
     orders = 0
@@ -77,6 +78,7 @@ async def test_slow_or_invalid_proxy_does_not_block_drain(page: str, most: int) 
     assert orders <= most, "all members share one delay"
 
 
+@pytest.mark.merge
 async def test_drain_is_repeated_if_health_check_reverts_it() -> None:
     observed, orders, gone = iter(("UP", "NOLB", "UP 1/2", "NOLB", "DOWN")), 0, asyncio.Event()
 

@@ -84,6 +84,7 @@ class Timelapse:
         return with_recorder(observed, report=report, recording=recording)
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(
     ("writes_per_second", "retention", "period", "most_kept", "covered"),
     [
@@ -117,6 +118,7 @@ def test_bases_for_many_revisions_do_not_delay_the_base_after_a_gap() -> None:
     assert find_extra_base(with_recorder(observed, recording=Recording()))
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("retention", "most_kept"), [({"keepLast": 2}, 11), ({"maxAge": "24h"}, 36)], ids=str)
 def test_recorder_that_keeps_losing_its_place_does_not_fill_the_store(
     retention: dict[str, Any], most_kept: int

@@ -107,6 +107,7 @@ async def passes(probe: dict[str, Any]) -> bool:
     return process.returncode == 0
 
 
+@pytest.mark.merge
 async def test_liveness_probe_fails_if_only_the_kernel_accepts_the_connection() -> None:
     async with await serve_reports(RecorderReport, 0) as server:
         port = next(item.getsockname()[1] for item in server.sockets if item.family == socket.AF_INET)
@@ -115,6 +116,7 @@ async def test_liveness_probe_fails_if_only_the_kernel_accepts_the_connection() 
         assert not await passes(liveness_probe(frozen.getsockname()[1]))
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize("recording", [None, Recording()])
 async def test_new_recorder_replaces_the_old_one_only_after_it_has_reached_the_store(
     recording: Recording | None,

@@ -132,6 +132,7 @@ def test_each_cluster_always_retains_a_good_backup(history: list[tuple[int, str,
     assert expired(tuple(item for item in backups if item not in gone), retention) == ()
 
 
+@pytest.mark.merge
 @given(st.lists(st.tuples(st.integers(-5000, 5000), st.integers(-5000, 5000)), min_size=1, max_size=20), retentions)
 def test_highest_revision_is_retained_despite_clock_skew(clocks: list[tuple[int, int]], retention: Retention) -> None:
     """Each pair holds two offsets in days: the backup's creation timestamp and the operator's clock."""
@@ -178,6 +179,7 @@ def test_running_backup_that_has_stored_data_is_not_replaced(revision: int, is_r
     assert bool(schedule_observation(running, successor).replaced_backups) == is_replaced
 
 
+@pytest.mark.merge
 def test_argument_of_the_expiry_pod_fits_for_the_most_backups_that_a_rule_can_keep() -> None:
     series = backup_series(10000, has_released_segments=True)
     backups = [replace(item, contents=replace(item.contents, keys=0)) for item in series]

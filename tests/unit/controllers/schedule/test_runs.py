@@ -206,6 +206,7 @@ class ScheduleSimulation:
 steps = st.lists(st.tuples(st.integers(1, 3 * 86400), st.booleans()), min_size=1, max_size=30)
 
 
+@pytest.mark.merge
 @given(steps)
 def test_no_run_is_duplicated_and_latest_is_never_missed(
     reconciles: list[tuple[int, bool]],
@@ -220,6 +221,7 @@ def test_no_run_is_duplicated_and_latest_is_never_missed(
     assert simulation.started_runs == sorted(simulation.started_runs)
 
 
+@pytest.mark.merge
 @given(st.lists(st.integers(-3 * 86400, 3 * 86400), max_size=20))
 def test_current_run_starts_after_any_clock_jump(jumps: list[int]) -> None:
     simulation, at = ScheduleSimulation(), SCHEDULE_CREATED_AT + DAY

@@ -176,6 +176,7 @@ def test_refusal_names_the_cause_without_data(value: bytes, message: str) -> Non
     assert refusal(value) == f"The value {message}."
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(
     "item",
     [
@@ -225,6 +226,7 @@ MESSAGES = st.recursive(
 ).filter(lambda value: not isinstance(value, int))
 
 
+@pytest.mark.merge
 @given(st.sampled_from(KINDS), MESSAGES)
 def test_random_message_is_printable_or_refused(kind: str, body: Message | bytes) -> None:
     assert_printable_or_refused(stored(kind, body))

@@ -96,6 +96,7 @@ def test_key_of_an_application_is_no_object(key: bytes, value: bytes) -> None:
     assert found.location is None
 
 
+@pytest.mark.merge
 async def test_recorded_objects_are_found_in_an_etcd_for_events(past: Past) -> None:
     past.history = History()
     past.put("compact", b"1")
@@ -107,6 +108,7 @@ async def test_recorded_objects_are_found_in_an_etcd_for_events(past: Past) -> N
     assert json.loads(past.read("history", SINCE_START, "-ojson")[0])["heartbeats"] == 2
 
 
+@pytest.mark.merge
 async def test_namespace_includes_the_objects_of_aggregated_apis(past: Past) -> None:
     past.put("configmaps/shop/a", stored_object("ConfigMap"))
     past.put(FLUNDER_KEY, FLUNDER)
@@ -115,6 +117,7 @@ async def test_namespace_includes_the_objects_of_aggregated_apis(past: Past) -> 
     assert [item["kind"] for item in listed["items"]] == ["ConfigMap", "Flunder"]
 
 
+@pytest.mark.merge
 @pytest.mark.parametrize(("path", "value"), [("events/shop/e", EVENT), ("flunders/shop/a", FLUNDER)])
 async def test_objects_of_two_clusters_are_not_mixed(past: Past, path: str, value: bytes) -> None:
     past.put(f"/red/{path}", value)

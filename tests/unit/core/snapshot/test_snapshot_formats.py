@@ -146,6 +146,7 @@ def test_decompression_bomb_is_not_read_to_its_end() -> None:
     assert file.tell() < len(file.getvalue()) / 2
 
 
+@pytest.mark.merge
 def test_zlib_bomb_needs_little_memory() -> None:
     compressor = zlib.compressobj()
     parts = [DATABASE, *[bytes(MAX_PADDING_BYTES // 8)] * 9]

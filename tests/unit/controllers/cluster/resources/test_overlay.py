@@ -152,6 +152,7 @@ def test_other_fields_are_allowed(overlay: dict[str, Any]) -> None:
     assert problems_of(overlay) == []
 
 
+@pytest.mark.merge
 @given(
     st.dictionaries(NAMES, ANYTHING, max_size=3)
     | st.dictionaries(NAMES, ANYTHING, max_size=3).map(lambda etcd: {"containers": [{**etcd, "name": "etcd"}]})

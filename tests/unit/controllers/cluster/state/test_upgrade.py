@@ -90,6 +90,7 @@ def from_3_5() -> Observation:
     return with_spec(observed, version="3.7.5")
 
 
+@pytest.mark.merge
 def test_members_that_ran_3_5_restart_on_3_6_once_more_before_3_7() -> None:
     observed = with_versions(from_3_5(), "3.6.18", "3.6.0")
     message = describe_rolling_restart(make_state(observed))
@@ -126,6 +127,7 @@ def after_extra_restart() -> Observation:
     return sync_objects(restart_with_new_uid(observed, "a-0"))
 
 
+@pytest.mark.merge
 def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     observed = after_extra_restart()
     applied = make_state(observed).applied
@@ -148,6 +150,7 @@ def test_upgrade_to_3_7_waits_for_snapshots_on_all_members() -> None:
     assert make_state(observed).applied.log_index == 0
 
 
+@pytest.mark.merge
 def test_member_outage_resets_snapshot_target_index() -> None:
     observed = applied_up_to(after_extra_restart(), 150)
     away = sync_objects(with_answer(with_pod(observed, "a-2", ready=False), "a-2", no_response(ErrorKind.REFUSED)))
@@ -165,6 +168,7 @@ def test_lower_user_snapshot_count_is_kept() -> None:
     assert with_frequent_snapshots(make_applied(options={"snapshotCount": 50}).spec).options.snapshot_count == 50
 
 
+@pytest.mark.merge
 def test_canceled_upgrade_restores_snapshot_count() -> None:
     observed = with_spec(
         simulate_rollout(with_versions(from_3_5(), "3.6.18", "3.6.0"), "3.6.18", "3.6.0"), version="3.6.18"
@@ -213,6 +217,7 @@ def test_no_member_joins_before_last_restart() -> None:
     assert adds_member(apply_records(with_versions(back, "3.6.18", "3.5.0", leader="a-1")))
 
 
+@pytest.mark.merge
 def test_no_member_joins_between_3_6_and_3_7_restarts() -> None:
     observed = restart_followers(with_versions(with_spec(from_3_5(), members=5), "3.6.18", "3.6.0"))
     assert not adds_member(restart_with_new_uid(observed, "a-0"))

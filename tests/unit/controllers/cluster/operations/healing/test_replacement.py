@@ -423,6 +423,7 @@ def test_member_hung_after_restart_is_restarted_again() -> None:
     )
 
 
+@pytest.mark.merge
 def test_each_restart_gets_half_of_the_grace_period() -> None:
     def running_for(seconds: int, replace_after: str = "5m") -> Observation:
         began = (NOW - timedelta(seconds=seconds)).isoformat()
