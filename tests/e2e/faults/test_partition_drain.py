@@ -24,14 +24,17 @@ from e2e.framework.cluster import (
 )
 from e2e.framework.members import member_on, resize
 from e2e.framework.writers import MIN_WRITES, run_writers
+from etcd_operator.runtime.settings import Settings
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
 
 #: Time for the status to report a partitioned member, and then its recovery.
 MEMBER_REPORT_TIMEOUT_SECONDS, MEMBER_RETURN_TIMEOUT_SECONDS = 10.0, 30.0
-#: Time for the status to reflect a failure, even if the leading operator is partitioned.
+#: Time for the status to reflect a failure.
 STATUS_TIMEOUT_SECONDS = 15.0
+#: The same if the leading operator is partitioned, so that the standby waits for the Lease to expire.
+TAKEOVER_TIMEOUT_SECONDS = Settings.model_fields["lease_duration_seconds"].default + 5.0
 #: Time for Kubernetes to detect that a node is unreachable or has returned, on a busy machine.
 NODE_TIMEOUT_SECONDS = 60.0
 #: Time to drain one node, including blocked evictions.
@@ -176,7 +179,7 @@ def test_standby_takes_over_when_operator_is_partitioned(
         observed = shared.wait(
             lambda current: reports_unhealthy(current, victim),
             what=f"{victim} is reported as unreachable",
-            timeout=STATUS_TIMEOUT_SECONDS,
+            timeout=TAKEOVER_TIMEOUT_SECONDS,
         )
         assert observed["status"]["quorum"] == "2/3"
         assert kube.is_true(observed, "Available")
@@ -201,7 +204,7 @@ def test_majority_partition_reports_quorum_loss_and_recovers(
         shared.wait(
             lambda current: condition_of(current, "Available").get("status") in ("Unknown", "False"),
             what="the cluster is reported as unavailable",
-            timeout=STATUS_TIMEOUT_SECONDS,
+            timeout=TAKEOVER_TIMEOUT_SECONDS,
         )
         for node in others:
             wait_not_ready(cluster, node)
