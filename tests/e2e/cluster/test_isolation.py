@@ -5,7 +5,7 @@ import time
 import pytest
 
 from devtools import environment
-from e2e.framework.cluster import OPERATOR, Cluster, Etcd, find_condition_text
+from e2e.framework.cluster import OPERATOR, TAKEOVER_TIMEOUT_SECONDS, Cluster, Etcd, find_condition_text
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -23,7 +23,9 @@ def kill_leader(cluster: Cluster, local: LocalCluster) -> None:
     assert result.returncode == 0, result
 
 
-@pytest.mark.parametrize(("killed", "limit"), [(True, 20.0), (False, 2.0)], ids=["kill", "orderly stop"])
+@pytest.mark.parametrize(
+    ("killed", "limit"), [(True, TAKEOVER_TIMEOUT_SECONDS), (False, 2.0)], ids=["kill", "orderly stop"]
+)
 def test_standby_creates_cluster_applied_during_failover(
     etcd: Etcd, local: LocalCluster, killed: bool, limit: float
 ) -> None:

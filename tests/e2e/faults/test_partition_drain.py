@@ -14,6 +14,7 @@ from devtools import environment, kube
 from e2e.framework.cluster import (
     OPERATOR,
     OPERATOR_PODS,
+    TAKEOVER_TIMEOUT_SECONDS,
     Cluster,
     Etcd,
     Manifest,
@@ -24,7 +25,6 @@ from e2e.framework.cluster import (
 )
 from e2e.framework.members import member_on, resize
 from e2e.framework.writers import MIN_WRITES, run_writers
-from etcd_operator.runtime.settings import Settings
 from localcluster.cluster import Cluster as LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -33,8 +33,6 @@ pytestmark = pytest.mark.slow
 MEMBER_REPORT_TIMEOUT_SECONDS, MEMBER_RETURN_TIMEOUT_SECONDS = 10.0, 30.0
 #: Time for the status to reflect a failure.
 STATUS_TIMEOUT_SECONDS = 15.0
-#: The same if the leading operator is partitioned, so that the standby waits for the Lease to expire.
-TAKEOVER_TIMEOUT_SECONDS = Settings.model_fields["lease_duration_seconds"].default + 5.0
 #: Time for Kubernetes to detect that a node is unreachable or has returned, on a busy machine.
 NODE_TIMEOUT_SECONDS = 60.0
 #: Time to drain one node, including blocked evictions.

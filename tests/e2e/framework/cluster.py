@@ -23,6 +23,7 @@ from devtools.project import OPERATOR
 from e2e.framework.volumes import discard_volumes
 from etcd_operator.clients.etcd.client import EtcdClient
 from etcd_operator.core.etcd.model import Endpoint, TLSIdentity, bracket_ipv6
+from etcd_operator.runtime.settings import Settings
 
 __all__ = [
     "ETCDCTL",
@@ -49,6 +50,8 @@ __all__ = [
 T = TypeVar("T")
 #: Label selector for the operator's pods.
 OPERATOR_PODS = f"app.kubernetes.io/name={OPERATOR}"
+#: Time until a standby acts if the leading operator fails without releasing its Lease.
+TAKEOVER_TIMEOUT_SECONDS = Settings.model_fields["lease_duration_seconds"].default + 5.0
 
 #: Time for a three-member cluster to become available on a slow, busy machine.
 AVAILABLE_TIMEOUT_SECONDS = 120.0
