@@ -29,6 +29,7 @@ __all__ = [
     "ETCDCTL",
     "OPERATOR",
     "OPERATOR_PODS",
+    "TAKEOVER_TIMEOUT_SECONDS",
     "Cluster",
     "Etcd",
     "KubectlError",
