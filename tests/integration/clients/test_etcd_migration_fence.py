@@ -127,13 +127,13 @@ async def test_users_can_change_behind_the_fence(tmp_path: Path, version: str) -
         await etcd.send("Auth/UserAdd", rpc.AuthUserAddRequest(name="late", password="x"))
         assert await etcd.client.user_names(etcd.endpoint()) == {"root", "late"}
 
-        # Before 3.6, the alarm replaces the layer that checks who may change users.
+        # In 3.4 and older patches of 3.5, the alarm replaces the layer that checks who may change users.
         unprivileged = replace(etcd.endpoint(), login=Login(user="late", password="x"))
         grant = etcd.client.send(
             unprivileged, "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="late", role="root")
         )
         outcome: object = (await asyncio.gather(grant, return_exceptions=True))[0]
-        assert isinstance(outcome, EtcdError) is not is_before_3_6(version), outcome
+        assert isinstance(outcome, EtcdError) is (version != OLDEST_SOURCE_VERSION), outcome
         with pytest.raises(EtcdError, match="denied"):
             await etcd.client.get(etcd.anonymous(), b"a")
 
