@@ -2,22 +2,26 @@
 
 The Kopf handlers are in `runtime/watches/handlers.py`. The leader runs them with `kopf.operator`, not `kopf run`.
 
-The exit code is 0 after SIGTERM or SIGINT, 1 if a component fails or CRDs are missing, and 2 for invalid settings.
-Kubernetes then restarts the container.
+The exit code is 0 after SIGTERM or SIGINT, 1 if a component fails or CRDs are missing, and 2 for invalid settings
+or arguments. Kubernetes then restarts the container.
 
 After losing leadership or contact with the API server, the process re-executes itself instead of exiting. An API server
 outage makes both replicas lose the Lease, and CrashLoopBackOff could delay their restart by up to five minutes.
 """
 
+import argparse
 import asyncio
 import contextlib
 import gc
+import importlib.metadata
 import logging
 import os
 import resource
 import signal
 import sys
+import tomllib
 from collections.abc import Callable, Coroutine, Sequence
+from pathlib import Path
 from time import monotonic
 from typing import Any, NoReturn
 
@@ -108,6 +112,15 @@ def create_controllers(
 
 def main() -> None:
     """The entry point of the container; does not return."""
+    parser = argparse.ArgumentParser(
+        prog="external-etcd-operator",
+        description="Run the operator, which is normally installed with its Helm chart. It reads its settings from "
+        "environment variables. To manage etcd clusters from the command line, use 'kubectl etcd'.",
+    )
+    parser.add_argument("--version", action="store_true", help="show the version and exit")
+    if parser.parse_args().version:
+        print(parser.prog, _read_version())
+        sys.exit(0)
     try:
         settings = Settings.from_environment()
     except SettingsError as error:
@@ -119,6 +132,13 @@ def main() -> None:
     sys.stderr.flush()
     # Do not wait for the watch thread, which may still be closing connections.
     os._exit(code)
+
+
+def _read_version() -> str:
+    try:
+        return importlib.metadata.version("external-etcd-operator")
+    except importlib.metadata.PackageNotFoundError:  # The operator runs from a checkout.
+        return str(tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]["version"])
 
 
 async def serve(settings: Settings, controller_factory: ControllerFactory) -> int:

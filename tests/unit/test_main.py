@@ -1,7 +1,10 @@
-"""Tests for restarting the operator process when the API server is unreachable."""
+"""Tests for the operator process: its command line, its restarts, and the clients of its controllers."""
 
 import asyncio
+import sys
+import tomllib
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
@@ -20,6 +23,47 @@ from etcd_operator.runtime.controller import BaseController, Context
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.settings import Settings
 from etcd_operator.runtime.watchdog import UNREACHABLE_TIMEOUT_SECONDS, ApiServerUnreachableError
+
+
+def exit_code(monkeypatch: pytest.MonkeyPatch, *arguments: str, lease_namespace: str = "ns") -> object:
+    """Run the command outside a pod, and fail if it starts the operator."""
+    monkeypatch.setattr(sys, "argv", ["external-etcd-operator", *arguments])
+    monkeypatch.setattr(main, "serve", lambda *_: pytest.fail("The operator started."))
+    monkeypatch.setenv("LEASE_NAMESPACE", lease_namespace)
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    with pytest.raises(SystemExit) as caught:
+        main.main()
+    return caught.value.code
+
+
+@pytest.mark.parametrize("lease_namespace", ["ns", ""])
+@pytest.mark.parametrize("flag", ["--help", "-h"])
+def test_help_points_to_the_plugin(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], flag: str, lease_namespace: str
+) -> None:
+    assert exit_code(monkeypatch, flag, lease_namespace=lease_namespace) == 0
+    assert "kubectl etcd" in " ".join(capsys.readouterr().out.split())
+
+
+def test_version_is_that_of_the_package(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    assert exit_code(monkeypatch, "--version") == 0
+    assert capsys.readouterr().out == f"external-etcd-operator {project['version']}\n"
+
+
+@pytest.mark.parametrize("argument", ["help", "version", "status", "-v", "--kubeconfig=other", ""])
+def test_other_argument_is_refused(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], argument: str
+) -> None:
+    assert exit_code(monkeypatch, argument) == 2
+    assert f"unrecognized arguments: {argument}" in capsys.readouterr().err
+
+
+def test_operator_outside_a_pod_does_not_start_without_the_namespace_of_the_lease(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert exit_code(monkeypatch, lease_namespace="") == 2
+    assert "LEASE_NAMESPACE" in capsys.readouterr().err
 
 
 class SilentServer:

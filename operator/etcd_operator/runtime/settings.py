@@ -3,6 +3,7 @@
 An invalid value aborts startup with a message that names the variable. Values are never clamped or corrected.
 """
 
+import os
 import socket
 import sys
 from pathlib import Path
@@ -26,10 +27,13 @@ class SettingsError(Exception):
 
 
 def _own_namespace() -> str:
+    """Return the namespace of the pod whose service account the operator uses, or "" if it uses a kubeconfig."""
+    if os.environ.get("KUBECONFIG") or not os.environ.get("KUBERNETES_SERVICE_HOST"):
+        return ""
     try:
-        return OWN_NAMESPACE_FILE.read_text().strip() or "default"
+        return OWN_NAMESPACE_FILE.read_text().strip()
     except OSError:
-        return "default"
+        return ""
 
 
 def _split_names(value: object) -> object:
@@ -75,10 +79,10 @@ class Settings(BaseSettings):
     rollout_max_concurrent: int = Field(default=1, ge=1)
     #: Name of the leader election Lease.
     lease_name: DnsName = "external-etcd-operator"
-    #: Namespace of the Lease. Defaults to the pod's namespace.
-    lease_namespace: DnsLabel = Field(default_factory=_own_namespace)
-    #: Namespace that the operator runs in.
-    pod_namespace: DnsLabel = Field(default_factory=_own_namespace)
+    #: Namespace of the Lease. Defaults to the pod's namespace. Required outside a pod, and with `KUBECONFIG`.
+    lease_namespace: DnsLabel = Field(default_factory=lambda: _own_namespace() or "default")
+    #: Namespace that the operator runs in. Outside a pod, and with `KUBECONFIG`, it defaults to `LEASE_NAMESPACE`.
+    pod_namespace: DnsLabel = Field(default_factory=lambda: _own_namespace() or "default")
     #: Time after which a standby replaces a leader that stopped renewing the Lease.
     lease_duration_seconds: float = Field(default=30, ge=2, le=300)
     #: Name of this replica in the Lease and in Events.
@@ -106,8 +110,19 @@ class Settings(BaseSettings):
     def from_environment(cls) -> "Settings":
         """Read the settings, treating empty variables as unset. Raises `SettingsError`."""
         try:
-            return cls()
+            settings = cls()
         except ValidationError as error:
             first = error.errors()[0]
             variable = str(first["loc"][0]).upper()
             raise SettingsError(f"{variable} has the invalid value {first['input']!r}. {first['msg']}.") from None
+        if _own_namespace():
+            return settings
+        # With a Lease in another namespace, this process would lead at the same time as the installed operator.
+        if "lease_namespace" not in settings.model_fields_set:
+            raise SettingsError(
+                "The operator is not using a pod's service account, so the namespace of its Lease is unknown. "
+                "Set LEASE_NAMESPACE to the namespace in which the operator is installed."
+            )
+        if "pod_namespace" not in settings.model_fields_set:
+            return settings.model_copy(update={"pod_namespace": settings.lease_namespace})
+        return settings

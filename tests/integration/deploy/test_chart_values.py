@@ -51,7 +51,7 @@ def test_binding_networks_become_operator_settings(monkeypatch: pytest.MonkeyPat
     values = {"etcdNetworks": ["192.0.2.0/24", "2001:db8::/32"], "kubeconfigNetworks": ["198.51.100.7/32"]}
     (container,) = operator_pod(bindings=values)["spec"]["containers"]
     for variable in container["env"]:
-        monkeypatch.setenv(variable["name"], variable.get("value", ""))
+        monkeypatch.setenv(variable["name"], variable.get("value", "from-the-pod"))
     settings = Settings.from_environment()
     assert [list(map(str, settings.etcd_networks)), list(map(str, settings.kubeconfig_networks))] == [*values.values()]
 
@@ -101,7 +101,7 @@ def test_operator_parses_the_rendered_settings(monkeypatch: pytest.MonkeyPatch) 
         kubeAPI={"qps": 20, "burst": 30},
     )
     for variable in pod["spec"]["containers"][0]["env"]:
-        monkeypatch.setenv(variable["name"], variable.get("value", ""))
+        monkeypatch.setenv(variable["name"], variable.get("value", "from-the-pod"))
     settings = Settings.from_environment()
     assert settings.watch_namespaces == ("a", "b")
     assert settings.agent_pull_secrets == ("one", "two")

@@ -23,7 +23,7 @@ def test_plain_files_match_rendered_objects() -> None:
 def test_prometheus_namespaces_reach_operator_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     (deployment,) = render("Deployment", prometheusNamespaces=["one", "two"])
     for variable in deployment["spec"]["template"]["spec"]["containers"][0]["env"]:
-        monkeypatch.setenv(variable["name"], variable.get("value", ""))
+        monkeypatch.setenv(variable["name"], variable.get("value", "from-the-pod"))
     assert Settings.from_environment().metrics_namespaces == ("one", "two")
 
 

@@ -1,15 +1,26 @@
 """Tests for reading and validating settings from the environment."""
 
 import os
+from pathlib import Path
 from unittest import mock
 
 import pytest
 
+from etcd_operator.runtime import settings as settings_module
 from etcd_operator.runtime.settings import Settings, SettingsError
 
 
+@pytest.fixture(autouse=True)
+def namespace_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    path = tmp_path / "namespace"
+    path.write_text("own")
+    monkeypatch.setattr(settings_module, "OWN_NAMESPACE_FILE", path)
+    return path
+
+
 def read(variables: dict[str, str]) -> Settings:
-    with mock.patch.dict(os.environ, variables, clear=True):
+    """Read the settings in a pod."""
+    with mock.patch.dict(os.environ, {"KUBERNETES_SERVICE_HOST": "127.0.0.1", **variables}, clear=True):
         return Settings.from_environment()
 
 
@@ -19,6 +30,25 @@ def test_an_empty_environment_gives_the_documented_defaults() -> None:
     assert (settings.workers, settings.resync_seconds, settings.lease_duration_seconds) == (32, 600.0, 30.0)
     assert settings.health_port == 8080
     assert settings.log_level == "info"
+    assert (settings.lease_namespace, settings.pod_namespace) == ("own", "own")
+
+
+def test_pod_keeps_its_namespace_if_the_lease_is_elsewhere() -> None:
+    assert read({"LEASE_NAMESPACE": "system"}).pod_namespace == "own"
+
+
+@pytest.mark.parametrize("variables", [{"KUBERNETES_SERVICE_HOST": ""}, {"KUBECONFIG": "other"}], ids=str)
+def test_process_with_a_kubeconfig_needs_the_namespace_of_the_lease(variables: dict[str, str]) -> None:
+    """A CI job or a development container is a pod too, but its namespace says nothing about the operator's."""
+    with pytest.raises(SettingsError, match="LEASE_NAMESPACE"):
+        read(variables)
+    assert read({**variables, "LEASE_NAMESPACE": "system"}).pod_namespace == "system"
+
+
+def test_pod_without_a_service_account_needs_the_namespace_of_the_lease(namespace_file: Path) -> None:
+    namespace_file.unlink()
+    with pytest.raises(SettingsError, match="LEASE_NAMESPACE"):
+        read({})
 
 
 def test_empty_variable_counts_as_unset() -> None:
