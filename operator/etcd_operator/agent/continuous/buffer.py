@@ -5,7 +5,9 @@ container. Only threads use the disk, and nothing waits for it while memory has 
 """
 
 import asyncio
+import errno
 import math
+import os
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +18,12 @@ from typing import Any, Final, Self, TypeVar
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.replay.codec import checksum_of
 from etcd_operator.agent.replay.fetch import check_node_space
-from etcd_operator.core.store.continuous import BUFFER_PATH, MAX_BUFFER_BYTES, STORAGE_LIMIT_VARIABLE
+from etcd_operator.core.store.continuous import (
+    BUFFER_PATH,
+    MAX_BUFFER_BYTES,
+    SIZE_LIMIT_VARIABLE,
+    STORAGE_LIMIT_VARIABLE,
+)
 from etcd_operator.core.store.segments import Segment
 
 #: The buffer is full while memory has more than this. Above half of it, segments move to the disk at once.
@@ -28,6 +35,10 @@ SPILL_SECONDS: Final = 2.0
 SLOW_DISK_SECONDS: Final = 10.0
 #: The kubelet counts whole blocks.
 _BLOCK_BYTES: Final = 4096
+#: For what other pods write during a backlog. A share of the disk would be too much: images may fill 80% to 85% of it.
+_MARGIN_BYTES: Final = 1536 * 2**20
+#: By default, the kubelet evicts pods below 5%.
+_MIN_FREE_INODE_FRACTION: Final = 0.07
 
 T = TypeVar("T")
 
@@ -61,9 +72,9 @@ class SegmentBuffer:
 
     @classmethod
     def of_pod(cls, environment: Mapping[str, str]) -> Self:
-        """Use the pod's volume. Half of a limit on its ephemeral storage is left for logs, to prevent an eviction."""
-        limit_bytes = int(environment.get(STORAGE_LIMIT_VARIABLE, "0"))
-        max_disk_bytes = min(limit_bytes // 2, MAX_BUFFER_BYTES) if limit_bytes else MAX_BUFFER_BYTES
+        """Use the pod's volume. Half of each limit stays free, as for logs, to prevent an eviction."""
+        limits = (int(environment.get(name, "0")) for name in (STORAGE_LIMIT_VARIABLE, SIZE_LIMIT_VARIABLE))
+        max_disk_bytes = min((MAX_BUFFER_BYTES, *(limit_bytes // 2 for limit_bytes in limits if limit_bytes)))
         return cls(Path(BUFFER_PATH) if STORAGE_LIMIT_VARIABLE in environment else None, max_disk_bytes)
 
     @property
@@ -85,7 +96,7 @@ class SegmentBuffer:
         try:
             async with asyncio.timeout(2 * SLOW_DISK_SECONDS):
                 paths = await self._in_thread(sorted, self._folder.glob("*"))
-                await self._try_on_disk(check_node_space, self._folder, 0)
+                await self._try_on_disk(_check_room, self._folder, 0)
         except (OSError, TimeoutError):
             self._note_problem("The node's disk cannot be read.")
         for path in paths:
@@ -194,9 +205,17 @@ def _space_for(size_bytes: int) -> int:
     return math.ceil(size_bytes / _BLOCK_BYTES) * _BLOCK_BYTES
 
 
+def _check_room(folder: Path, size_bytes: int) -> None:
+    """Raise `OSError` or `AgentError` if such a file brings the node close to an eviction, which deletes the buffer."""
+    check_node_space(folder, size_bytes, copies=1, margin_bytes=_MARGIN_BYTES)
+    disk = os.statvfs(folder)
+    if disk.f_ffree < _MIN_FREE_INODE_FRACTION * disk.f_files:
+        raise OSError(errno.ENOSPC, f"Less than {_MIN_FREE_INODE_FRACTION:.0%} of its inodes are free")
+
+
 def _write(path: Path, content: bytes) -> None:
-    """Raises `OSError`, or `AgentError` if the file could make the kubelet evict pods."""
-    check_node_space(path.parent, _space_for(len(content)), copies=1)
+    """Raises `OSError` or `AgentError`."""
+    _check_room(path.parent, _space_for(len(content)))
     try:
         path.write_bytes(content)
     except OSError:

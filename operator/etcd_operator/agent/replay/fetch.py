@@ -32,20 +32,28 @@ from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE,
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.restore_history import format_history, inherited_entries
 
-#: Share of the node's disk that a test restore leaves free. By default, the kubelet evicts pods if less is free
+#: Share of the node's disk that a helper pod leaves free. By default, the kubelet evicts pods if less is free
 #: (imagefs.available<15%). An eviction does not count as a failed attempt, so the Job would fill node after node.
 MIN_FREE_DISK_FRACTION = 0.15
+#: For logs, the write-ahead log of a temporary etcd, and what other pods write during a short task.
+_MARGIN_BYTES = 512 * 2**20
+_MAX_MARGIN_FRACTION = 0.05
 
 
-def check_node_space(folder: Path, snapshot_bytes: int, *, copies: int = 2) -> None:
-    """Raise `AgentError` unless the node's disk can hold that many copies. A restored database is the second one."""
+def check_node_space(folder: Path, snapshot_bytes: int, *, copies: int = 2, margin_bytes: int = _MARGIN_BYTES) -> None:
+    """Raise `AgentError` unless the node's disk can hold that many copies. A restored database is the second one.
+
+    Args:
+        margin_bytes: The space to leave above the kubelet's eviction threshold. It is less on a small disk.
+    """
     disk = shutil.disk_usage(folder)
-    needed = copies * snapshot_bytes + int(MIN_FREE_DISK_FRACTION * disk.total)
+    reserve = MIN_FREE_DISK_FRACTION * disk.total + min(margin_bytes, _MAX_MARGIN_FRACTION * disk.total)
+    needed = copies * snapshot_bytes + int(reserve)
     if disk.free < needed:
         raise AgentError(
             ErrorCode.INSUFFICIENT_SPACE,
             f"The node's disk has {disk.free // 2**20} MiB free, but the pod needs {needed // 2**20} MiB."
-            f" This includes a reserve of {MIN_FREE_DISK_FRACTION:.0%} of the disk.",
+            f" This includes a reserve of {int(reserve) // 2**20} MiB against evictions.",
         )
 
 

@@ -103,18 +103,20 @@ async def test_backup_without_its_data_file_is_damaged(tmp_path: Path) -> None:
     assert (failed.value.code, failed.value.retryable) == (ErrorCode.BACKUP_DAMAGED, False)
 
 
-@pytest.mark.parametrize(("free", "code"), [(14, EXIT_RETRYABLE), (16, 0)])
+@pytest.mark.parametrize(("free", "code"), [(14, EXIT_RETRYABLE), (15.1, EXIT_RETRYABLE), (16, 0)])
 def test_fetch_keeps_free_space_above_eviction_threshold(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: int, code: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: float, code: int
 ) -> None:
     asyncio.run(store_backup(tmp_path / "store"))
     monkeypatch.setenv(STORE_VARIABLE, json.dumps({"kind": "volume", "folder": str(tmp_path / "store")}))
     monkeypatch.setenv(NAME_VARIABLE, "nightly")
-    disk = SimpleNamespace(total=100 * 2**30, free=free * 2**30)
+    disk = SimpleNamespace(total=100 * 2**30, free=int(free * 2**30))
     monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
     assert main(["fetch", str(tmp_path / "snapshot.db"), "--result", str(tmp_path / "result")]) == code
     assert (tmp_path / "snapshot.db").exists() is (code == 0)
-    assert ("The node's disk has 14336 MiB free" in (tmp_path / "result").read_text()) is (code == EXIT_RETRYABLE)
+    assert (f"The node's disk has {disk.free // 2**20} MiB free" in (tmp_path / "result").read_text()) is (
+        code == EXIT_RETRYABLE
+    )
 
 
 LOCAL_ENDPOINT = Endpoint(address="127.0.0.1:1")

@@ -1,6 +1,7 @@
 """The recorder's buffer stays within its limits, and the node's disk never stops the recording."""
 
 import asyncio
+import os
 import shutil
 import threading
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 from etcd_operator.agent.continuous import buffer as buffer_module
 from etcd_operator.agent.continuous.buffer import SegmentBuffer
 from etcd_operator.agent.replay.codec import checksum_of
-from etcd_operator.core.store.continuous import MAX_BUFFER_BYTES, STORAGE_LIMIT_VARIABLE
+from etcd_operator.core.store.continuous import MAX_BUFFER_BYTES, SIZE_LIMIT_VARIABLE, STORAGE_LIMIT_VARIABLE
 from etcd_operator.core.store.segments import Segment, Span
 from unit.agent.continuous.faulty_store import names_in
 
@@ -110,3 +111,40 @@ async def test_buffer_uses_half_of_a_limit_on_ephemeral_storage(
     for number in range(1, 4):
         await add(buffer, number)
     assert len(names_in(tmp_path)) == file_count
+
+
+@pytest.mark.parametrize(
+    ("total_gib", "free_gib", "file_count"),
+    [(100, 15.01, 0), (100, 16.4, 0), (100, 17, 1), (10, 1.9, 0), (10, 2.1, 1), (1000, 151, 0), (1000, 160, 1)],
+)
+async def test_buffer_stays_clear_of_the_eviction_threshold(
+    tmp_path: Path, disk: SimpleNamespace, total_gib: int, free_gib: float, file_count: int
+) -> None:
+    """By default, the kubelet evicts at imagefs.available<15%, and lets images fill 80% to 85% of the disk."""
+    disk.total, disk.free = total_gib * 2**30, int(free_gib * 2**30)
+    buffer = SegmentBuffer(tmp_path)
+    await buffer.recover()
+    assert bool(buffer.problem) == (file_count == 0)
+    await add(buffer, 1)
+    assert (len(names_in(tmp_path)), buffer.is_full) == (file_count, False)
+
+
+@pytest.mark.parametrize(("total", "free", "file_count"), [(10**6, 50_001, 0), (10**6, 100_000, 1), (0, 0, 1)])
+async def test_buffer_stays_clear_of_the_threshold_for_inodes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, total: int, free: int, file_count: int
+) -> None:
+    """By default, the kubelet evicts at nodefs.inodesFree<5%. Btrfs reports no inodes."""
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_files=total, f_ffree=free))
+    buffer = SegmentBuffer(tmp_path)
+    await add(buffer, 1)
+    assert (len(names_in(tmp_path)), "inodes" in buffer.problem) == (file_count, file_count == 0)
+
+
+async def test_buffer_uses_half_of_a_size_limit_from_the_pod_template(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(buffer_module, "BUFFER_PATH", str(tmp_path))
+    buffer = SegmentBuffer.of_pod({STORAGE_LIMIT_VARIABLE: "0", SIZE_LIMIT_VARIABLE: str(4 * BLOCK_BYTES)})
+    for number in range(1, 4):
+        await add(buffer, number)
+    assert len(names_in(tmp_path)) == 2
