@@ -97,16 +97,14 @@ def data_options(
 
 def parse_point(text: str, flag: str) -> "Target":
     """Parse a revision or a time, or for --since a duration or a time. Print how a local time was understood."""
-    from dateutil import tz
-
     from etcd_operator.core.store.windows import Target
     from kubectl_etcd.model.times import is_clock_time, parse_since, parse_target
 
-    now, zone = datetime.now(UTC), tz.gettz() or tz.tzlocal()
+    now = datetime.now(UTC)
     with usage_errors():
-        target = Target(time=parse_since(text, now, zone)) if flag == "--since" else parse_target(text, now, zone, flag)
+        target = Target(time=parse_since(text, now)) if flag == "--since" else parse_target(text, now, flag)
     if target.time and is_clock_time(text):
-        local = f"{target.time.astimezone(zone):%Y-%m-%d %H:%M:%S %Z}"
+        local = f"{target.time.astimezone():%Y-%m-%d %H:%M:%S %Z}"
         print(f"{flag} {text} means {local}, which is {target.time:%Y-%m-%dT%H:%M:%SZ}.", file=sys.stderr)
     return target
 

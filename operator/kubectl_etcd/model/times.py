@@ -1,11 +1,14 @@
-"""Parses the values of `--at`, `--since` and `--until`."""
+"""Parses the values of `--at`, `--since` and `--until`.
+
+Only the C library knows all forms of `TZ`, so local times are naive datetimes, which Python converts through it.
+"""
 
 import re
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from dateutil import parser, tz
+from dateutil import parser
 
 from etcd_operator.core.store.windows import Target
 
@@ -31,20 +34,20 @@ _CLOCK_TIME: Final = re.compile(
 )
 
 
-def parse_target(text: str, now: datetime, zone: tzinfo = UTC, flag: str = "--at") -> Target:
-    """Parse a revision or a time. `zone` applies if the text has none. Raises ValueError."""
+def parse_target(text: str, now: datetime, flag: str = "--at") -> Target:
+    """Parse a revision or a time. A time without a zone is local. Raises ValueError."""
     if re.fullmatch("[1-9][0-9]{0,14}", text):
         return Target(revision=int(text))
-    if time := _parse_time(text, now, zone, flag):
+    if time := _parse_time(text, now, flag):
         return Target(time=time)
     raise ValueError(
         f'{flag} must be a time such as "15m ago", 14:05, "yesterday 14:00" or 2026-01-31T14:02:00Z, or a revision.'
     )
 
 
-def parse_since(text: str, now: datetime, zone: tzinfo = UTC) -> datetime:
+def parse_since(text: str, now: datetime) -> datetime:
     """Parse a duration or a time. Raises ValueError."""
-    if time := _parse_time(f"{text} ago", now, zone, "--since") or _parse_time(text, now, zone, "--since"):
+    if time := _parse_time(f"{text} ago", now, "--since") or _parse_time(text, now, "--since"):
         return time
     raise ValueError("--since must be a duration such as 2h or 1w, or a time such as 14:05 or 2026-01-31T14:02:00Z.")
 
@@ -54,7 +57,7 @@ def is_clock_time(text: str) -> bool:
     return _CLOCK_TIME.fullmatch(text) is not None and not _ZONED_TIME.fullmatch(text)
 
 
-def _parse_time(text: str, now: datetime, zone: tzinfo, flag: str) -> datetime | None:
+def _parse_time(text: str, now: datetime, flag: str) -> datetime | None:
     if (match := _AGO.fullmatch(text)) and any(match.groups()):
         with suppress(OverflowError):
             age = timedelta(**{unit: int(count or 0) for unit, count in zip(_UNITS, match.groups(), strict=True)})
@@ -62,20 +65,27 @@ def _parse_time(text: str, now: datetime, zone: tzinfo, flag: str) -> datetime |
     with suppress(ValueError, OverflowError):
         if match := _ZONED_TIME.fullmatch(text):
             return datetime.fromisoformat("".join(match.groups("")).replace("UTC", "Z")).astimezone(UTC)
-    time = None
+    instants = []
     with suppress(ValueError, OverflowError):
         if match := _CLOCK_TIME.fullmatch(text):
-            time = _parse_clock_time(match, now.astimezone(UTC if match["utc"] else zone))
-    if time and (tz.datetime_ambiguous(time) or not tz.datetime_exists(time)):
+            instants = _parse_clock_time(match, now)
+    if len(instants) > 1:
         raise ValueError(
             f"The clocks changed around {flag} {text}. Give the date, the time and an offset such as +01:00."
         )
-    return time and time.astimezone(UTC)
+    return instants[0] if instants else None
 
 
-def _parse_clock_time(match: re.Match[str], now: datetime) -> datetime:
-    """Without a day, it is the last time that the clock showed this."""
-    time: datetime = parser.parse(match["time"], default=now.replace(minute=0, second=0, microsecond=0))
+def _parse_clock_time(match: re.Match[str], now: datetime) -> list[datetime]:
+    """Return the possible instants. Without a day, it is the last time that the clock showed this."""
+    zone = UTC if match["utc"] else None
+    today = now.astimezone(zone).replace(minute=0, second=0, microsecond=0, tzinfo=zone)
+    time: datetime = parser.parse(match["time"], default=today)
     day = (match["day"] or "").lower()
-    is_yesterday = day == "yesterday" or (not day and time > now)
-    return time - timedelta(days=1) if is_yesterday and not match["date"] else time
+    is_yesterday = day == "yesterday" or (not day and _find_instants(time)[0] > now)
+    return _find_instants(time - timedelta(days=1) if is_yesterday and not match["date"] else time)
+
+
+def _find_instants(time: datetime) -> list[datetime]:
+    """Return the time in UTC. There are two readings, oldest first, if daylight saving skips or repeats it."""
+    return sorted({datetime.fromtimestamp(time.replace(fold=fold).timestamp(), UTC) for fold in (0, 1)})

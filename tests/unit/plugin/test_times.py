@@ -1,16 +1,32 @@
 """The values of --at and --since."""
 
+import time
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from dateutil import tz
 
 from etcd_operator.core.store.windows import Target
 from kubectl_etcd.model.times import parse_since, parse_target
 from kubectl_etcd.options import parse_point
 
 NOW = datetime(2026, 1, 31, 14, tzinfo=UTC)
-BERLIN = tz.gettz("Europe/Berlin")
+BERLIN_RULE = "CET-1CEST,M3.5.0,M10.5.0/3"
+SetZone = Callable[[str], None]
+
+
+@pytest.fixture(autouse=True)
+def set_zone() -> Iterator[SetZone]:
+    """Set TZ as if the process had started with it. The default is Berlin."""
+
+    def set_variable(value: str) -> None:
+        patch.setenv("TZ", value)
+        time.tzset()
+
+    with pytest.MonkeyPatch.context() as patch:
+        set_variable("Europe/Berlin")
+        yield set_variable
+    time.tzset()
 
 
 @pytest.mark.parametrize(
@@ -54,11 +70,11 @@ def test_ambiguous_target_is_rejected(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "time", ["14.30 UTC", "14,30Z", "14:30.45Z", "14-15", "14:30-45", "14:30+01.30", "14:30+01:90", "25:00Z"]
+    "text", ["14.30 UTC", "14,30Z", "14:30.45Z", "14-15", "14:30-45", "14:30+01.30", "14:30+01:90", "25:00Z"]
 )
-def test_time_that_would_be_misread_is_rejected(time: str) -> None:
+def test_time_that_would_be_misread_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="--at must be"):
-        parse_target(f"2026-01-31 {time}", NOW)
+        parse_target(f"2026-01-31 {text}", NOW)
 
 
 def test_time_before_the_first_year_is_rejected() -> None:
@@ -84,23 +100,51 @@ def test_time_before_the_first_year_is_rejected() -> None:
     ],
 )
 def test_time_without_a_zone_is_local(text: str, expected: str) -> None:
-    assert parse_target(text, NOW, BERLIN).time == datetime.fromisoformat(expected)
+    assert parse_target(text, NOW).time == datetime.fromisoformat(expected)
 
 
 @pytest.mark.parametrize("text", ["2025-10-26 02:30", "2025-03-30 02:30"])
-def test_time_during_a_change_of_the_clocks_is_rejected(text: str) -> None:
+@pytest.mark.parametrize("zone", ["Europe/Berlin", BERLIN_RULE])
+def test_time_during_a_change_of_the_clocks_is_rejected(set_zone: SetZone, zone: str, text: str) -> None:
+    set_zone(zone)
     with pytest.raises(ValueError, match="clocks changed"):
-        parse_target(text, NOW, BERLIN)
+        parse_target(text, NOW)
+
+
+def test_time_that_has_passed_once_in_a_repeated_hour_is_not_taken_for_yesterday() -> None:
+    with pytest.raises(ValueError, match="clocks changed"):
+        parse_target("02:30", datetime(2025, 10, 26, 1, 10, tzinfo=UTC))
+
+
+def test_yesterday_has_its_own_offset() -> None:
+    now = datetime(2025, 10, 26, 12, tzinfo=UTC)
+    assert parse_target("14:00", now).time == datetime(2025, 10, 25, 12, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(("text", "hours"), [("1w", 168), ("1w2d", 216), ("2 hours", 2), ("2h ago", 2), ("12:00", 3)])
 def test_since_takes_a_duration_or_a_time(text: str, hours: int) -> None:
-    assert parse_since(text, NOW, BERLIN) == NOW - timedelta(hours=hours)
+    assert parse_since(text, NOW) == NOW - timedelta(hours=hours)
 
 
-def test_local_time_is_printed_as_it_was_understood(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+# The expected times are from GNU date.
+@pytest.mark.parametrize(
+    ("zone", "day", "name", "utc"),
+    [
+        ("Asia/Tokyo", "2026-01-31", "JST", "05:05"),
+        ("UTC-8", "2026-01-31", "UTC", "06:05"),
+        ("GMT+3", "2026-01-31", "GMT", "17:05"),
+        ("<+0530>-5:30", "2026-01-31", "+0530", "08:35"),
+        (BERLIN_RULE, "2026-01-31", "CET", "13:05"),
+        (BERLIN_RULE, "2026-07-31", "CEST", "12:05"),
+        (":Europe/Berlin", "2026-07-31", "CEST", "12:05"),
+        ("/usr/share/zoneinfo/Asia/Tokyo", "2026-01-31", "JST", "05:05"),
+        ("Asia/Almaty", "2024-01-31", "+06", "08:05"),
+        ("", "2026-01-31", "UTC", "14:05"),
+    ],
+)
+def test_local_time_is_read_and_printed_by_the_rules_of_the_system(
+    set_zone: SetZone, capsys: pytest.CaptureFixture[str], zone: str, day: str, name: str, utc: str
 ) -> None:
-    monkeypatch.setenv("TZ", "Asia/Tokyo")
-    parse_point("2026-01-31 14:05", "--at")
-    assert "means 2026-01-31 14:05:00 JST, which is 2026-01-31T05:05:00Z" in capsys.readouterr().err
+    set_zone(zone)
+    assert parse_point(f"{day} 14:05", "--at").time == datetime.fromisoformat(f"{day}T{utc}Z")
+    assert f"means {day} 14:05:00 {name}, which is {day}T{utc}:00Z" in capsys.readouterr().err
