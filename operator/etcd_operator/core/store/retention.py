@@ -14,8 +14,10 @@ from typing import Final, TypeVar
 from etcd_operator.core.store.succession import Succession
 from etcd_operator.core.timetable import Timetable
 
-#: By tier, the `strftime` format that names its calendar period. A week starts on Monday, as in ISO 8601.
+#: By tier, the `strftime` format whose values sort its periods. A week starts on Monday, as in ISO 8601.
 _PERIOD_FORMATS: Final = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m", "yearly": "%Y"}
+#: Time zones range from UTC-12 to UTC+14.
+_MAX_ZONE_DIFFERENCE: Final = timedelta(hours=26)
 #: The shortest recovery window of a schedule that has tiers and no `spec.continuous.window`.
 DEFAULT_WINDOW: Final = timedelta(days=7)
 
@@ -133,26 +135,54 @@ def _kept_by_tiers(
 ) -> Iterator[str]:
     """Yield the names of the backups that the tiers keep. The rules are those of `restic forget --keep-daily`.
 
-    Unlike restic, they also keep a usable backup of a period in which none counts, and the last backup of each etcd
-    version. An older version cannot restore the backups from after an upgrade.
+    Unlike restic, they also keep a usable backup of a period in which none counts, the end of a period in an earlier
+    time zone, and the last backup of each etcd version. An older version cannot restore the backups from after an
+    upgrade.
     """
     usable = [backup for backup in backups if backup.good and not backup.terminating]
     last_of_version = {backup.etcd_version: backup.name for backup in usable}
     for tier, count in tiers.items():
         periods: dict[str, list[AgingBackup]] = {}
         for backup in reversed(usable):
-            period = backup.scheduled_at.astimezone(timetable.zone).strftime(_PERIOD_FORMATS[tier])
-            periods.setdefault(period, []).append(backup)
+            periods.setdefault(_period_of(backup.scheduled_at, tier, timetable), []).append(backup)
         remaining = count
+        following: AgingBackup | None = None
         for members in periods.values():
             counted = [backup for backup in members if _supersedes(backup, deficient) and not backup.is_extra]
-            yield (counted or members)[0].name
+            candidates = counted or members
+            yield candidates[0].name
+            if following and _may_end_previous_period(following, candidates[0], tier, timetable):
+                yield following.name
+            following = candidates[-1]
             yield from (backup.name for backup in members if backup.name == last_of_version[backup.etcd_version])
             remaining -= bool(counted)
             if not remaining:
                 break
         if remaining and usable:
             yield usable[0].name  # A tier that is not full reaches as far back as possible.
+
+
+def _may_end_previous_period(first: AgingBackup, previous: AgingBackup, tier: str, timetable: Timetable) -> bool:
+    """Whether the `first` backup of a period may have ended the previous one, before `spec.timeZone` was changed.
+
+    No backup records its time zone, so this looks for signs of another timetable. `previous` is the last backup before
+    the period. If the runs after it failed, that looks the same, and `first` is then their best substitute.
+    """
+    period = _period_of(first.scheduled_at, tier, timetable)
+    if _period_of(first.scheduled_at - _MAX_ZONE_DIFFERENCE, tier, timetable) == period:
+        return False
+    if timetable.next(first.scheduled_at - timedelta(seconds=1)) != first.scheduled_at:
+        return True
+
+    def period_of_next_run(backup: AgingBackup) -> str:
+        return _period_of(timetable.next(backup.scheduled_at) or backup.scheduled_at, tier, timetable)
+
+    # If the schedule now runs only once in a period, `previous` looks like a last run even if it was moved too.
+    return period_of_next_run(previous) < period or period_of_next_run(first) > period
+
+
+def _period_of(time: datetime, tier: str, timetable: Timetable) -> str:
+    return time.astimezone(timetable.zone).strftime(_PERIOD_FORMATS[tier])
 
 
 def _beyond_count_and_age(

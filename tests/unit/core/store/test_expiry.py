@@ -1,6 +1,7 @@
 """Which backups without an EtcdBackup expire. The cluster "a1" was rebuilt as "b1" at minute 70."""
 
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -88,6 +89,16 @@ def test_earlier_backup_that_is_named_like_no_run_of_the_schedule_stays() -> Non
 
 def test_backups_of_an_unmanaged_etcd_from_a_new_site_hold_nothing() -> None:
     assert expired(scheduled("b1", 90, history=()), scheduled("b1", 120, "west", history=())) == [90]
+
+
+def test_year_end_does_not_expire_after_a_change_of_the_time_zone() -> None:
+    def on(day: str) -> StoredBackup:
+        time = datetime.fromisoformat(f"{day}T23:00Z")
+        return scheduled("b1", (time - at(0)) // timedelta(minutes=1), history=())
+
+    backups = [on(day) for day in ("2027-12-31", "2028-12-31", "2029-03-08", "2029-03-09")]
+    task = replace(TASK, limits=Limits(tiers={"yearly": 5}), cron="0 23 * * *", time_zone="Europe/Berlin")
+    assert find_expired(catalog(*backups), task, datetime(2029, 3, 10, tzinfo=UTC)).backups == [backups[2].name]
 
 
 def test_backup_with_an_etcdbackup_is_left_to_the_operator() -> None:

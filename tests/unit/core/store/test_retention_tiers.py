@@ -1,9 +1,10 @@
 """Retention in tiers, and the window of continuous backup."""
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -71,6 +72,78 @@ def test_days_are_those_of_the_time_zone() -> None:
     backups = [backup(f"2026-01-01T{hour}:00") for hour in (13, 14, 15, 16)]
     tokyo = Timetable("@hourly", "Asia/Tokyo")
     assert kept(backups, Limits(tiers={"daily": 2}), tokyo) == ["01-01 14:00", "01-01 16:00"]
+
+
+def run_until(end: str, stored: Sequence[AgingBackup], limits: Limits, timetable: Timetable) -> tuple[AgingBackup, ...]:
+    """Take the backups that follow the stored ones, and apply retention before the first and after each."""
+    while True:
+        expired = expired_backups(stored, limits, timetable, Succession())
+        stored = tuple(item for item in stored if item not in expired)
+        time = timetable.next(stored[-1].scheduled_at)
+        if time is None or time > datetime.fromisoformat(end).replace(tzinfo=UTC):
+            return stored
+        stored = (*stored, backup(time, name=time.isoformat()))
+
+
+@pytest.mark.parametrize("tier", ["daily", "weekly", "monthly", "yearly"])
+@pytest.mark.parametrize(
+    "timetables",
+    [
+        [("0 23 * * *", "UTC"), ("0 23 * * *", "Europe/Berlin")],
+        [("0 23 * * *", "Europe/Berlin"), ("0 23 * * *", "UTC")],
+        [("0 23 * * *", "America/Los_Angeles"), ("0 23 * * *", "UTC")],
+        [("0 23 * * *", "Etc/GMT+12"), ("0 23 * * *", "Pacific/Kiritimati")],
+        [("0 23 * * *", "UTC"), ("0 23 * * *", "Europe/Berlin"), ("0 23 * * *", "Asia/Tokyo")],
+        [("0 23 * * *", "UTC"), ("0 23 * * *", "Europe/Berlin"), ("0 23 * * *", "UTC")],
+        [("0 23 * * *", "UTC"), ("@daily", "Europe/Berlin")],
+        [("0 23 * * *", "UTC"), ("@monthly", "Europe/Berlin")],
+        [("0 23 * * *", "UTC"), ("@yearly", "Europe/Berlin")],
+        [("0 23 * * *", "UTC"), ("0 3 * * *", "UTC")],
+        [("0 5,11,17,23 * * *", "UTC"), ("0 5,11,17,23 * * *", "Etc/GMT-6")],
+    ],
+    ids=lambda timetables: " to ".join(map(" ".join, timetables)),
+)
+def test_edited_schedule_keeps_the_last_backup_of_each_past_period(
+    tier: str, timetables: list[tuple[str, str]]
+) -> None:
+    first, *edits = (Timetable(*arguments) for arguments in timetables)
+    limits = Limits(tiers={tier: 9})
+    start = [backup(time) for time in ("2024-06-01T12:00", "2025-06-02T12:00", "2025-12-27T12:00")]
+    stored = run_until("2026-01-14T12:00", start, limits, first)
+    period_ends = set(stored[-4:-1])
+    for day, timetable in enumerate(edits, start=16):
+        stored = run_until(f"2026-01-{day}T12:00", stored, limits, timetable)
+        assert period_ends <= set(stored)
+
+
+@pytest.mark.parametrize("day", range(1, 6))
+def test_year_end_stays_if_the_time_zone_changes_while_the_daily_tier_keeps_it(day: int) -> None:
+    limits = Limits(tiers={"daily": 3, "yearly": 5})
+    stored = run_until(f"2026-01-0{day}T12:00", [backup("2025-12-20T23:00")], limits, Timetable("0 23 * * *", "UTC"))
+    stored = run_until("2026-01-20", stored, limits, Timetable("0 23 * * *", "Europe/Berlin"))
+    assert "2025-12-31T23:00:00+00:00" in {item.name for item in stored}
+
+
+def test_year_end_stays_if_a_weekly_backup_looks_like_the_last_run_of_an_edited_schedule() -> None:
+    stored = [backup(f"{day}T23:00") for day in ("2024-12-31", "2025-12-28", "2025-12-31", "2026-01-04")]
+    sundays = Timetable("0 23 * * 0", "Europe/Berlin")
+    assert stored[2] in run_until("2026-03-01", stored, Limits(tiers={"weekly": 3, "yearly": 5}), sundays)
+
+
+@pytest.mark.parametrize("cron", ["@daily", "0 0 * * 1-5", "@weekly", "@monthly", "0 */8 * * *"])
+@pytest.mark.parametrize("tier", ["daily", "weekly", "monthly"])
+def test_unchanged_schedule_keeps_one_backup_of_each_period(cron: str, tier: str) -> None:
+    stored = run_until("2026-04-20", [backup("2026-01-01")], Limits(tiers={tier: 3}), Timetable(cron, "Europe/Berlin"))
+    assert len(stored) == 3
+
+
+def test_end_of_a_period_in_the_former_time_zone_expires_with_that_period() -> None:
+    limits, berlin = Limits(tiers={"monthly": 3}), Timetable("0 23 * * *", "Europe/Berlin")
+    stored = [backup(f"2026-{day}T23:00") for day in ("01-31", "02-28", "03-09")]
+    stored = list(run_until("2026-04-30T22:00", stored, limits, berlin))
+    assert "02-28 23:00" in {item.name for item in stored}
+    stored = list(run_until("2026-05-02", stored, limits, berlin))
+    assert [f"{item.scheduled_at:%m-%d}" for item in stored] == ["03-31", "04-30", "05-01"]
 
 
 @pytest.mark.parametrize("fields", [{"good": False}, {"confirmed": False}, {"is_extra": True}, {}], ids=str)
@@ -165,6 +238,25 @@ def kept_by_counts(history: list[AgingBackup], limits: Limits, timetable: Timeta
     return {item.name for item in wanted}
 
 
+def substitutes(history: list[AgingBackup], limits: Limits, timetable: Timetable) -> Iterator[str]:
+    """Yield the first backup after each kept period whose last run has no backup, or if none counts in its own."""
+    counted, usable = list(filter(counts, history)), [item for item in history if item.good]
+    for tier, count in limits.tiers.items():
+
+        def period(time: datetime | None, tier: str = tier) -> object:
+            return time and PERIODS[tier](time.astimezone(timetable.zone))
+
+        periods = dict.fromkeys(period(item.scheduled_at) for item in counted)
+        candidates = [item for item in usable if counts(item) or period(item.scheduled_at) not in periods]
+        expired = set(list(periods)[:-count])
+        for last, first in pairwise(candidates):
+            own = period(first.scheduled_at)
+            if period(last.scheduled_at) == own or period(last.scheduled_at) in expired:
+                continue
+            if not counts(first) or period(timetable.next(last.scheduled_at)) != own:
+                yield first.name
+
+
 def random_limits(rng: random.Random) -> Limits:
     tiers = {tier: rng.randint(1, 9) for tier in rng.sample(sorted(PERIODS), rng.randint(1, 4))}
     return Limits(
@@ -192,7 +284,9 @@ def check_backups(
     # An outage lengthens a period, but each successful run moves it forward by at least one interval.
     limit = max(period / interval, limits.keep_last or 0) + 3 if period else 0
     old = (item for index, item in enumerate(stored) if sum(map(counts, stored[index + 1 :])) >= limit)
-    surplus = [item for item in old if item.name not in wanted]
+    surplus = {item.name for item in old} - wanted
+    if surplus:
+        surplus -= set(substitutes(history, limits, timetable))
     # The last backup of a timeline does not count as the base before the window, so an earlier one can stay.
     has_ended_timeline = stored[0].timeline_id != stored[-1].timeline_id
     assert len(surplus) <= (1 if limits.is_continuous and has_ended_timeline else 0)
