@@ -39,8 +39,8 @@ crds:
 rbac:
   # -- If `watchNamespaces` is set, also create a ClusterRole for Nodes, PersistentVolumes and EndpointSlices. The
   # operator needs it to keep the volumes of a deleted namespace, to replace a member whose node is lost, and to find
-  # the addresses of node ports.
-  clusterResources: false
+  # the addresses of node ports. `null` means the value of `crds.enabled`.
+  clusterResources: null
 
 # -- Number of operator pods. One is the leader, and the others are standbys.
 replicas: 2

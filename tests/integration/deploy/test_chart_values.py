@@ -110,15 +110,27 @@ def test_operator_parses_the_rendered_settings(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_watched_namespaces_get_roles() -> None:
-    objects = Helm().template({"watchNamespaces": ["a", "123"]})
+    objects = Helm().template({"watchNamespaces": ["a", "123"], "rbac": {"clusterResources": False}})
     bindings = [item for item in objects if item["kind"].endswith("RoleBinding")]
     assert {binding["metadata"].get("namespace") for binding in bindings} == {OPERATOR, "a", "123"}
 
 
-def test_operator_learns_of_the_optional_cluster_role() -> None:
-    (deployment,) = render("Deployment", watchNamespaces=["a"], rbac={"clusterResources": True})
-    (container,) = deployment["spec"]["template"]["spec"]["containers"]
-    assert {"name": "CLUSTER_RESOURCES", "value": "true"} in container["env"]
+@pytest.mark.parametrize(
+    ("has_crds", "rbac", "expected"),
+    [
+        (True, {}, True),
+        (False, {}, False),
+        (False, {"clusterResources": True}, True),
+        (True, {"clusterResources": False}, False),
+    ],
+)
+def test_release_with_the_crds_may_retain_volumes_by_default(has_crds, rbac, expected) -> None:
+    objects = Helm().template({"watchNamespaces": ["a"], "crds": {"enabled": has_crds}, "rbac": rbac})
+    (container,) = next(item for item in objects if item["kind"] == "Deployment")["spec"]["template"]["spec"][
+        "containers"
+    ]
+    assert ({"name": "CLUSTER_RESOURCES", "value": "true"} in container["env"]) == expected
+    assert any(item["kind"] == "ClusterRoleBinding" for item in objects) == expected
 
 
 def test_optional_cluster_role_grants_no_access_to_workloads() -> None:

@@ -18,6 +18,14 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end }}
 
+{{/* "true" if a release with watchNamespaces gets a ClusterRole. Whoever installs the CRDs may create one. */}}
+{{- define "external-etcd-operator.clusterResources" -}}
+{{- $value := (.Values.rbac | default dict).clusterResources -}}
+{{- if and .Values.watchNamespaces (kindIs "bool" $value | ternary $value .Values.crds.enabled) -}}
+true
+{{- end -}}
+{{- end }}
+
 {{- define "external-etcd-operator.image" -}}
 {{- if .Values.image.digest -}}
 {{ .Values.image.repository }}@{{ .Values.image.digest }}

@@ -50,7 +50,7 @@ spec:
           {{- else }}
           value: {{ join "," .Values.watchNamespaces | quote }}
           {{- end }}
-        {{- if .Values.rbac.clusterResources }}
+        {{- if include "external-etcd-operator.clusterResources" . }}
         - name: CLUSTER_RESOURCES
           value: "true"
         {{- end }}

@@ -8,7 +8,7 @@
 {{- range .Values.watchNamespaces }}
 {{ include "external-etcd-operator.boundRole" (dict "root" $ "name" $name "namespace" . "rules" $watchedRules) }}
 {{- end }}
-{{- if .Values.rbac.clusterResources }}
+{{- if include "external-etcd-operator.clusterResources" . }}
 {{ include "external-etcd-operator.boundRole" (dict "root" . "name" (print $name ":" .Release.Namespace) "rules" $clusterRules) }}
 {{- end }}
 {{- else }}
