@@ -45,6 +45,7 @@ from etcd_operator.runtime.controller import Context, Controller
 from etcd_operator.runtime.dispatcher import Dispatcher
 from etcd_operator.runtime.health import HealthServer
 from etcd_operator.runtime.leader import REQUEST_TIMEOUT_FRACTION, LeaderElector, LeaseLostError
+from etcd_operator.runtime.leftover_volumes import count_leftovers
 from etcd_operator.runtime.metrics import Metrics
 from etcd_operator.runtime.resync import Resync
 from etcd_operator.runtime.settings import Settings, SettingsError
@@ -319,7 +320,7 @@ class Operator:
             asyncio.create_task(leader.renew_forever(), name="election"),
             asyncio.create_task(resync.run(), name="resync"),
             watch_task,
-            *_start_volume_reclaimer(controllers),
+            asyncio.create_task(count_leftovers(kube, settings, self._metrics), name="leftover volumes"),
         }
         try:
             await _supervise(tasks, stop)
@@ -416,13 +417,6 @@ def _measure_backlog(dispatcher: Dispatcher, cache: WatchCache, namespaces: Sequ
     scopes: Sequence[str | None] = namespaces or [None]
     is_watching = all(any(cache.is_synced(OWN_KINDS[kind], scope) for scope in scopes) for kind in dispatcher.kinds)
     return dispatcher.queue.longest_wait_seconds() if is_watching else None
-
-
-def _start_volume_reclaimer(controllers: Sequence[Controller]) -> list[asyncio.Task[None]]:
-    from etcd_operator.controllers.cluster.controller.reconciler import EtcdClusterController
-
-    reclaimers = (controller.reclaimer for controller in controllers if isinstance(controller, EtcdClusterController))
-    return [asyncio.create_task(reclaimer.run(), name="volume reclaimer") for reclaimer in reclaimers]
 
 
 async def _release_own_namespace(kube: Kube, namespace: str) -> None:

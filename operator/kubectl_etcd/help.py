@@ -5,7 +5,7 @@ from typing import Any
 from typer.core import TyperGroup
 
 COMMAND_GROUPS = {
-    "Inspection Commands": ("status", "usage", "report"),
+    "Inspection Commands": ("status", "usage", "volumes", "report"),
     "Access Commands": ("ctl", "export"),
     "Backup Commands": ("backup", "backups", "verify", "snapshot", "history", "get", "diff"),
     "Recovery Commands": ("revert", "undelete", "restore", "recover-quorum", "adopt-volumes", "accept"),

@@ -94,6 +94,10 @@ class Metrics:
         """Record the lag of a schedule's recorder. None removes the series."""
         self._objects.set_recorder_lag(key, cluster, seconds)
 
+    def record_leftover_volumes(self, volumes: Iterable[tuple[str, str, str]]) -> None:
+        """Record the namespace, the cluster and the state of each leftover PersistentVolume."""
+        self._objects.set_leftover_volumes(volumes)
+
     def watch_queue(self, kinds: Iterable[str], depth: Callable[[], Mapping[str, int]]) -> None:
         """Register a callback that provides the queue depth on each scrape."""
         gauge = prometheus.Gauge(

@@ -1,7 +1,8 @@
 """Gauges that are derived from the operator's custom resources.
 
-The objects are the only source, apart from the lag of recorders, so a new leader exports the same values as its
-predecessor. The label names avoid `namespace` and `cluster`, which Prometheus installations add to every series.
+The objects are the only source, apart from the lag of recorders and the leftover volumes, so a new leader exports the
+same values as its predecessor. The label names avoid `namespace` and `cluster`, which Prometheus installations add to
+every series.
 """
 
 from collections import defaultdict
@@ -123,6 +124,13 @@ UNMANAGED_CONDITION = Gauge(
     "1 for the current status and reason of each condition of the UnmanagedEtcd, whose name is in etcd_cluster.",
     CONDITION.labels,
 )
+LEFTOVER_VOLUMES = Gauge(
+    "leftover_volumes",
+    "Number of PersistentVolumes that have outlived their PVC, by state (Waiting, Superseded, Deleting). The "
+    "EtcdCluster may no longer exist. Updated once a minute.",
+    (*CLUSTER_LABELS, "state"),
+    sum,
+)
 GAUGES = (
     OBJECTS,
     PHASE,
@@ -144,6 +152,7 @@ GAUGES = (
     MIGRATION_CONDITION,
     MIGRATION_DOWNTIME_START,
     UNMANAGED_CONDITION,
+    LEFTOVER_VOLUMES,
 )
 
 
@@ -161,6 +170,7 @@ class ObjectCollector(Collector):
     def __init__(self) -> None:
         self._samples: dict[Key, tuple[Sample, ...]] = {}
         self._lags: dict[Key, tuple[Sample, ...]] = {}
+        self._leftovers: tuple[Sample, ...] = ()
 
     def set(self, key: Key, manifest: Manifest | None) -> None:
         """Replace the samples of an object. None removes them."""
@@ -174,13 +184,17 @@ class ObjectCollector(Collector):
         labels = (key.namespace, cluster, key.name)
         self._lags[key] = () if seconds is None else (Sample(RECORDER_LAG, labels, seconds),)
 
+    def set_leftover_volumes(self, volumes: Iterable[tuple[str, str, str]]) -> None:
+        self._leftovers = tuple(Sample(LEFTOVER_VOLUMES, labels, 1) for labels in volumes)
+
     def clear(self) -> None:
+        self._leftovers = ()
         self._samples.clear()
         self._lags.clear()
 
     def collect(self) -> Iterable[Metric]:
         series: defaultdict[tuple[Gauge, tuple[str, ...]], list[float]] = defaultdict(list)
-        for samples in (*self._samples.values(), *self._lags.values()):
+        for samples in (*self._samples.values(), *self._lags.values(), self._leftovers):
             for sample in samples:
                 series[sample.gauge, sample.labels].append(sample.value)
         families = {

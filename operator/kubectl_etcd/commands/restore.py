@@ -28,6 +28,7 @@ from kubectl_etcd.model.backups import expiry_fields
 from kubectl_etcd.model.past.differences import describe_restore
 from kubectl_etcd.model.past.listing import describe_point
 from kubectl_etcd.model.sources import waits_for_other_data
+from kubectl_etcd.model.volumes import offers_volumes
 
 
 def restore_data(
@@ -46,6 +47,10 @@ def restore_data(
         data = replace(data, identity_secret=data.identity_secret or decryption.identity_ref.name)
     choice = choose_source(kubectl, ProtectedEtcd.of(cluster), data, preview=True)
     effects = [*consequences.of_data(cluster, choice.source, choice.data, datetime.now(UTC)), *choice.notes]
+    if offers_volumes(cluster):
+        effects.append(
+            f"Retained volumes may have later writes. 'kubectl etcd adopt-volumes {name}' uses them instead."
+        )
     if waits_for_other_data(cluster):
         _start_with(kubectl, cluster, choice, effects, options)
         return

@@ -1,32 +1,123 @@
-"""`kubectl etcd adopt-volumes`."""
+"""`kubectl etcd volumes` and `kubectl etcd adopt-volumes`."""
 
 import json
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
 
-from etcd_operator.core.kube.names import Manifest, Names, client_labels
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, find_orphans
+from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, Manifest, Names, client_labels
+from etcd_operator.core.kube.retained_volumes import (
+    LeftoverState,
+    PersistentVolume,
+    classify_released,
+    find_leftovers,
+    identify_namespace,
+    superseded_patch,
+)
 from etcd_operator.core.kube.views import Claim, KubeObject
+from etcd_operator.core.problem import count_of
 from kubectl_etcd import terminal
 from kubectl_etcd.cluster.kubectl import Kubectl, selector
 from kubectl_etcd.commands import changes
-from kubectl_etcd.model.volumes import binding_patch, check_handover, claim_for, describe_handover, record_patch
+from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.arguments import Output
+from kubectl_etcd.model.volumes import (
+    Leftover,
+    as_item,
+    binding_patch,
+    check_handover,
+    check_names,
+    choose_volumes,
+    claim_for,
+    describe_handover,
+    leftovers_view,
+    record_patch,
+)
 
 
-def adopt_volumes(kubectl: Kubectl, name: str, *, yes: bool, dry_run: bool) -> None:
+def read_leftovers(
+    kubectl: Kubectl, name: str | None, volumes: Sequence[str], *, all_namespaces: bool
+) -> list[Leftover]:
+    """Return the released volumes in the order of their clusters and releases. The namespace need not exist."""
+    labels = {} if all_namespaces else {CLIENT_NAMESPACE: kubectl.current_namespace()}
+    if name:
+        labels[CLIENT_CLUSTER] = name
+    listed = kubectl.items("persistentvolumes", selector(labels) if labels else f"--selector={CLIENT_CLUSTER}")
+    leftovers = classify_released(map(PersistentVolume, listed))
+    check_names([volume for volume, _ in leftovers], volumes)
+    selected = [(volume, state) for volume, state in leftovers if not volumes or volume.name in volumes]
+    if not selected:
+        scope = "" if all_namespaces else f" for namespace {labels[CLIENT_NAMESPACE]}. Pass -A to search all"
+        terminal.note(f"No leftover volumes were found{scope}.")
+    return sorted(selected, key=lambda item: (item[0].cluster, item[0].released_at, item[0].claim_ref["name"]))
+
+
+def show_leftovers(leftovers: Sequence[Leftover], output: Output | None) -> None:
+    if output:
+        print(terminal.serialize({"items": [as_item(leftover) for leftover in leftovers]}, output))
+    elif leftovers:
+        print(terminal.render(leftovers_view(leftovers, datetime.now(UTC))))
+
+
+def delete_leftovers(
+    kubectl: Kubectl,
+    name: str | None,
+    leftovers: Sequence[Leftover],
+    *,
+    accept_data_loss: bool,
+    yes: bool,
+    dry_run: bool,
+) -> None:
+    """Set the reclaim policy Delete. Deleting only the PersistentVolume object would keep the disk."""
+    waiting = [leftover for leftover in leftovers if leftover[1] is LeftoverState.WAITING]
+    deleted = [leftover for leftover in leftovers if leftover[1] is LeftoverState.SUPERSEDED]
+    risk = f"{count_of(len(waiting), 'Waiting volume')} may have the only copy of a cluster's newest data."
+    if accept_data_loss:
+        deleted += waiting
+    elif waiting:
+        kept = f"{risk} To delete those too, add --accept-data-loss."
+        if not deleted:
+            raise CommandError(f"Nothing was deleted. {kept}")
+        terminal.note(f"Only the Superseded volumes are deleted. {kept}")
+    if not deleted:
+        return
+    context = kubectl.current_context()
+    terminal.note(f"These volumes and their data will be deleted permanently (context {context}):")
+    terminal.note(terminal.render(leftovers_view(deleted, datetime.now(UTC))))
+    if accept_data_loss and waiting:
+        terminal.note(risk)
+    if dry_run:
+        return
+    if not yes:
+        terminal.confirm(name or context, subject="cluster" if name else "context")
+    for volume, _ in deleted:
+        guard = {"resourceVersion": volume.metadata["resourceVersion"]}  # It may have been adopted since the preview.
+        _patch(kubectl, volume, {"metadata": guard, "spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+        print(f"persistentvolume/{volume.name} marked for deletion")
+
+
+def adopt_volumes(kubectl: Kubectl, name: str, volume_names: Sequence[str], *, yes: bool, dry_run: bool) -> None:
     """Needs no EtcdCluster, and can be repeated after an interruption. The cluster waits for the last volume."""
     namespace = KubeObject(kubectl.manifest("get", f"namespace/{kubectl.current_namespace()}"))
     listed = kubectl.items("persistentvolumes", selector(client_labels(namespace.name, name)))
-    orphans = find_orphans(map(PersistentVolume, listed), namespace)
-    claims = Claim.by_name(kubectl.items("persistentvolumeclaims", *orphans) if orphans else ())
+    claims = Claim.by_name(kubectl.items("persistentvolumeclaims"))
+    leftovers = find_leftovers(map(PersistentVolume, listed), claims.values())
+    volumes = choose_volumes(leftovers, volume_names)
+    if not volumes:
+        missing = f"No PersistentVolume of EtcdCluster {name} in namespace {namespace.name} waits for a handover."
+        advice = " To adopt a superseded one, find it with 'kubectl etcd volumes', and pass it as --volume."
+        raise CommandError(missing + advice if leftovers else missing)
     config_maps = kubectl.items("configmaps", Names(name=name, namespace=namespace.name, domain="").config_map)
-    check_handover(name, namespace.name, orphans, claims, KubeObject(config_maps[0]) if config_maps else None)
+    check_handover(name, volumes, claims, KubeObject(config_maps[0]) if config_maps else None)
     terminal.note(f"EtcdCluster {name} in namespace {namespace.name} (context {kubectl.current_context()}):")
-    for consequence in describe_handover(orphans, namespace):
+    for consequence in describe_handover(volumes, leftovers, identify_namespace(namespace)):
         terminal.note(f"  - {consequence}")
     if dry_run:
         return
     if not yes:
         terminal.confirm(name)
-    for claim_name, volume in sorted(orphans.items()):
+    if volume_names:
+        volumes = _make_waiting(kubectl, volumes, leftovers)
+    for claim_name, volume in sorted(volumes.items()):
         if claim := claims.get(claim_name):
             _patch(kubectl, claim, record_patch(volume, claim))
         else:
@@ -36,5 +127,18 @@ def adopt_volumes(kubectl: Kubectl, name: str, *, yes: bool, dry_run: bool) -> N
     terminal.note(f"EtcdCluster {name} now starts on these volumes. If it does not exist, apply it.")
 
 
-def _patch(kubectl: Kubectl, live: KubeObject, patch: Manifest) -> None:
-    kubectl.run("patch", f"{live.kind.lower()}/{live.name}", "--type=merge", f"--patch={json.dumps(patch)}")
+def _make_waiting(
+    kubectl: Kubectl, chosen: Mapping[str, PersistentVolume], leftovers: Sequence[PersistentVolume]
+) -> dict[str, PersistentVolume]:
+    """Let the operator wait for exactly the chosen volumes, and return their new versions."""
+    unmarked = superseded_patch(is_superseded=False)
+    updated = {name: PersistentVolume(_patch(kubectl, volume, unmarked)) for name, volume in chosen.items()}
+    names = {volume.name for volume in chosen.values()}
+    for volume in leftovers:
+        if volume.name not in names and not volume.is_marked_superseded:
+            _patch(kubectl, volume, superseded_patch(is_superseded=True))
+    return updated
+
+
+def _patch(kubectl: Kubectl, live: KubeObject, patch: Manifest) -> Manifest:
+    return kubectl.manifest("patch", f"{live.kind.lower()}/{live.name}", "--type=merge", f"--patch={json.dumps(patch)}")

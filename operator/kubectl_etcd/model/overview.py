@@ -23,6 +23,7 @@ from etcd_operator.core.problem import sentences
 from kubectl_etcd.errors import UnreadableError
 from kubectl_etcd.model.backups import latest_backup, prefer_recording, taken_at
 from kubectl_etcd.model.members import CONTAINER, advised_recovery, is_hibernated
+from kubectl_etcd.model.volumes import offers_volumes
 
 #: This allows for a change of the leader, and for a clock that differs from the operator's.
 MAX_CONFIRMATION_AGE = timedelta(seconds=90)
@@ -233,8 +234,12 @@ def _blocked_bootstrap_steps(cluster: EtcdCluster) -> list[tuple[str, str]]:
 
 def _availability_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple[str, str]]:
     name, status = overview.cluster.metadata.name, overview.cluster.status
+    if has_volumes := offers_volumes(overview.cluster):
+        yield "As an administrator, give the cluster its retained volumes", f"etcd adopt-volumes {name}"
     if status.phase in _PHASES_IN_PROGRESS:
         yield "Follow the progress", f"etcd status {name} --watch"
+    elif Reason.UNEXPECTED_DATA in reasons and has_volumes:
+        return
     elif Reason.UNEXPECTED_DATA in reasons and status.bootstrap is None:
         yield from _initial_data_steps(overview)
     elif Reason.BACKUP_UNAVAILABLE in reasons and status.bootstrap is None:
@@ -250,9 +255,6 @@ def _availability_steps(overview: Overview, reasons: set[str]) -> Iterator[tuple
 def _initial_data_steps(overview: Overview) -> Iterator[tuple[str, str]]:
     """Yield the steps for a cluster that does not start, because an earlier one of its name had data."""
     name = overview.cluster.metadata.name
-    if (adoption := f"etcd adopt-volumes {name}") in (overview.cluster.status.message or ""):
-        yield "As an administrator, give the cluster its retained volumes", adoption
-        return
     schedules = prefer_recording(overview.schedules or ())
     if not schedules or overview.cluster.spec.bootstrap.from_:
         yield "Choose a backup of the API servers' data", f"etcd backups {name}"

@@ -19,6 +19,7 @@ from etcd_operator.core.kube.views import Pod
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.arguments import Side
 from kubectl_etcd.model.members import names_of
+from kubectl_etcd.model.volumes import offers_volumes
 
 
 class OperationError(CommandError):
@@ -173,6 +174,13 @@ def backup_progress(backup: EtcdBackup) -> Progress:
 def bootstrap_progress(source: Source, cluster: EtcdCluster) -> Progress:
     if cluster.status.bootstrap is None and cluster.spec.bootstrap.from_ != source:
         raise OperationError("Another client has reset spec.bootstrap. Check whether a GitOps tool manages the field.")
+    status = cluster.status
+    if (
+        status.phase == "Blocked"
+        and status.observed_generation == cluster.metadata.generation
+        and offers_volumes(cluster)
+    ):
+        raise OperationError(status.message)
     return until_ready(cluster)
 
 

@@ -1,32 +1,68 @@
-"""Plans the handover of the volumes that a deleted namespace has left. See `core.kube.retained_volumes`."""
+"""Plans the handover and the deletion of leftover PersistentVolumes. See `core.kube.retained_volumes`."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from datetime import datetime
 
+from rich.console import RenderableType
+
+from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.core.kube.names import CLAIM_UID, CLUSTER_ID, Manifest, object_labels
 from etcd_operator.core.kube.retained_volumes import (
+    LeftoverState,
     PersistentVolume,
-    describe_orphan_age,
-    identify_namespace,
+    describe_age,
+    find_waiting,
+    newest_by_claim,
     record_of,
 )
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim, KubeObject
+from etcd_operator.core.problem import list_names
 from kubectl_etcd.errors import CommandError
+from kubectl_etcd.model.formats import duration, table
+
+Leftover = tuple[PersistentVolume, LeftoverState]
 
 #: The fields in which a claim must match its volume.
 _MATCHING_FIELDS = ("accessModes", "volumeMode", "volumeAttributesClassName")
 
 
+def offers_volumes(cluster: EtcdCluster) -> bool:
+    """Whether the status names waiting volumes. Its reader may have no permission to list them."""
+    return f"etcd adopt-volumes {cluster.metadata.name} " in (cluster.status.message or "")
+
+
+def choose_volumes(leftovers: Sequence[PersistentVolume], names: Sequence[str]) -> dict[str, PersistentVolume]:
+    """Return the volumes to hand over, by the name of their claim. Raises `CommandError`.
+
+    Without names, they are the waiting volumes. With names, each other member gets its newest volume of the same data.
+    """
+    if not names:
+        return find_waiting(leftovers)
+    check_names(leftovers, names)
+    named = [volume for volume in leftovers if volume.name in names]
+    if len({volume.cluster_id for volume in named}) > 1 or len(newest_by_claim(named)) < len(named):
+        raise CommandError(
+            f"PersistentVolumes {list_names(names)} cannot run together. Name only one, which selects the others."
+        )
+    same_data = (volume for volume in leftovers if volume.cluster_id == named[0].cluster_id)
+    return newest_by_claim(same_data) | newest_by_claim(named)
+
+
+def check_names(leftovers: Sequence[PersistentVolume], names: Sequence[str]) -> None:
+    """Raise `CommandError` unless each name is that of a leftover."""
+    if unknown := sorted(set(names) - {volume.name for volume in leftovers}):
+        raise CommandError(
+            f"Nothing was changed, because {list_names(unknown)} is no leftover volume of the selected clusters. List "
+            "them with 'kubectl etcd volumes -A'."
+        )
+
+
 def check_handover(
-    name: str,
-    namespace: str,
-    orphans: Mapping[str, PersistentVolume],
-    claims: Mapping[str, Claim],
-    config_map: KubeObject | None,
+    name: str, volumes: Mapping[str, PersistentVolume], claims: Mapping[str, Claim], config_map: KubeObject | None
 ) -> None:
     """Raise `CommandError` unless the cluster can start on the volumes. Both mappings are by the claim's name."""
-    if not orphans:
-        raise CommandError(f"No deleted namespace named {namespace} has left PersistentVolumes of EtcdCluster {name}.")
-    if taken := sorted(key for key, claim in claims.items() if claim.volume_name != orphans[key].name):
+    if taken := sorted(key for key in volumes.keys() & claims.keys() if claims[key].volume_name != volumes[key].name):
         raise CommandError(
             f"Nothing was changed, because these PVCs have other volumes: {', '.join(taken)}. To give up their data, "
             f"delete them and EtcdCluster {name}. Then run the command again."
@@ -36,16 +72,28 @@ def check_handover(
             f"Nothing was changed, because EtcdCluster {name} has begun to bootstrap. Delete it, and run the command "
             "again."
         )
+    if config_map and config_map.annotations[CLUSTER_ID] not in {volume.cluster_id for volume in volumes.values()}:
+        raise CommandError(
+            f"Nothing was changed, because EtcdCluster {name} has other data. Delete it, and run the command again."
+        )
 
 
-def describe_handover(orphans: Mapping[str, PersistentVolume], namespace: KubeObject) -> list[str]:
-    created_at = next(iter(orphans.values())).namespace_id.partition("/")[0]
-    return [
-        *(f"PVC {name} will be bound to PersistentVolume {volume.name}." for name, volume in sorted(orphans.items())),
-        f"The volumes are from an earlier namespace with this name, which was created at {created_at}.",
-        describe_orphan_age(identify_namespace(namespace)),
-        "Everyone who can create pods in the namespace can then read them. Check that it has the same owner.",
+def describe_handover(
+    volumes: Mapping[str, PersistentVolume], leftovers: Sequence[PersistentVolume], namespace_id: str
+) -> list[str]:
+    effects = [
+        f"PVC {name} will be bound to PersistentVolume {volume.name}." for name, volume in sorted(volumes.items())
     ]
+    effects.append(describe_age(volumes.values()))
+    waiting = {volume.name for volume in find_waiting(leftovers).values()}
+    if any(volume.name not in waiting for volume in volumes.values()):
+        effects.append("They are superseded: the cluster has run without them since, and they lack those writes.")
+    if any(volume.namespace_id != namespace_id for volume in volumes.values()):
+        effects.append(
+            "They are from an earlier namespace with this name. Everyone who can create pods in the present one can "
+            "then read them, so check that it has the same owner."
+        )
+    return [effect for effect in effects if effect]
 
 
 def claim_for(volume: PersistentVolume, cluster: str) -> Manifest:
@@ -76,3 +124,26 @@ def binding_patch(volume: PersistentVolume, claim: Claim) -> Manifest:
         "metadata": {"resourceVersion": volume.metadata["resourceVersion"]},
         "spec": {"claimRef": {"uid": claim.uid, "resourceVersion": None}},
     }
+
+
+def as_item(leftover: Leftover) -> Manifest:
+    volume, state = leftover
+    namespace, cluster = volume.cluster
+    return {
+        "name": volume.name,
+        "namespace": namespace,
+        "cluster": cluster,
+        "claim": volume.claim_ref["name"],
+        "size": volume.spec["capacity"]["storage"],
+        "state": state.value,
+        "releasedAt": timestamp(volume.released_at),
+    }
+
+
+def leftovers_view(leftovers: Sequence[Leftover], now: datetime) -> RenderableType:
+    columns = ("namespace", "cluster", "name", "claim", "size", "state")
+    rows = []
+    for leftover in leftovers:
+        item, (volume, _) = as_item(leftover), leftover
+        rows.append([*(item[column] for column in columns), duration(now - (volume.released_at or now))])
+    return table([*map(str.upper, columns), "AGE"], rows)

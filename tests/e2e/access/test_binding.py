@@ -12,6 +12,7 @@ from e2e.access.helpers import PROXY, ROLLOUT_TIMEOUT_SECONDS, binding_of, etcd_
 from e2e.framework.cluster import OPERATOR, Cluster, Etcd, Manifest, fresh_namespace, is_ready_pod, suspend_operator
 from e2e.framework.hosted import Binding, all_use_servers
 from e2e.framework.hosted_workload import run_workload
+from e2e.framework.volumes import discard_volumes
 from etcd_operator.controllers.binding.state.client_config import CA_DIGEST_ANNOTATION
 from etcd_operator.core.pki.inspection import ca_bundle_digest
 
@@ -397,6 +398,7 @@ def test_recreated_cluster_waits_for_consent_while_an_api_server_would_reconnect
         binding.wait_reason("Bound", "1 of 1 instance is ready", timeout=ROLLOUT_TIMEOUT_SECONDS)
         installed.delete("apiserverbindings", namespace, "hosted")
         etcd.delete()
+        discard_volumes(installed, namespace)
         installed.kubectl("-n", namespace, "delete", "pvc", "--all")
 
         etcd.apply(**spec)

@@ -194,7 +194,6 @@ def test_cluster_on_restored_pvcs_records_a_new_timeline(etcd: Etcd, s3: S3Serve
     cluster_id, (claim,) = etcd.status()["clusterID"], etcd.claims().values()
     name, volume = claim["metadata"]["name"], claim["spec"]["volumeName"]
 
-    cluster.kubectl("annotate", "pv", volume, "externaletcd.io/delete-with-pvc-")
     etcd.delete_client_pod()  # The next cluster has other certificates.
     etcd.delete()
     cluster.kubectl("-n", etcd.namespace, "delete", "pvc", name)

@@ -7,7 +7,6 @@ before or after any write to Kubernetes or etcd, which discards its in-memory st
 import asyncio
 import selectors
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
 from types import SimpleNamespace
@@ -354,14 +353,6 @@ class Operator:
             # Otherwise, a new object that is deleted before the next reconcile would have no deletion event.
             self.watches.record_changes()
         return kube.writes
-
-    def reclaim_volumes(self) -> list[str]:
-        """Run the check that the leader repeats beside the reconciles, and return the attempted writes."""
-        self.key = self._cluster_key
-        self.kube.faults, self.kube.writes = {}, []
-        with suppress(InjectedBugError):
-            self._loop.run_until_complete(self.controller.reclaimer.check())
-        return self.kube.writes
 
     @property
     def has_event(self) -> bool:

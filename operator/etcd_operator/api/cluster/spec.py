@@ -214,7 +214,8 @@ class StorageSpec(ApiModel):
 
     Retain keeps them, and a new EtcdCluster with the same name adopts them and their data. Delete deletes them. After
     a scale-down, a volume with old data, such as pre-restore data, is kept until spec.healing.oldDataRetention expires.
-    When a volume is replaced or the namespace is deleted, Retain keeps the PersistentVolume without its PVC.
+    When a volume is replaced, or the PVCs or the namespace are deleted, Retain keeps the PersistentVolume without its
+    PVC. With Delete and no spec.bootstrap.from, a new cluster starts empty even if an earlier one has left volumes.
     The value at the end of a deletion applies. A deletion with --cascade=orphan keeps the volumes, and so does one
     while an API server that was bound may still run.
     """

@@ -128,7 +128,7 @@ def _describe_cancellation(observed: Observation, status: EtcdMigrationStatus) -
     elif status.phase == "Canceling":
         yield "The source will then accept writes again."
     if status.phase == "Canceled" and observed.cluster is None and attempt.copy_started_at is not None:
-        yield "Retained PVCs of the target may have a fenced copy. Delete them before you recreate the target."
+        yield "Retained PVCs of the target may have a fenced copy. Delete them and their volumes to recreate it."
     if status.phase == "Canceled":
         yield f"To try again, {_describe_confirmation(observed, status)}."
         yield _describe_consequences(status)

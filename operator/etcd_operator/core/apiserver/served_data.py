@@ -211,7 +211,8 @@ def is_other_data_accepted(cluster: EtcdCluster) -> bool:
 
 def describe_consent(cluster: EtcdCluster) -> str:
     """Tell the user how to satisfy `is_other_data_accepted`."""
+    metadata = cluster.metadata
     return (
-        f"To give up that data, annotate the EtcdCluster with {GIVE_UP_PREVIOUS_DATA}={cluster.metadata.uid}, and then"
-        " restart the API servers of any kubeadm or manual binding."
+        f"To give up that data, run 'kubectl annotate etcdcluster {metadata.name} -n {metadata.namespace} --overwrite "
+        f"{GIVE_UP_PREVIOUS_DATA}={metadata.uid}', and then restart the API servers of any kubeadm or manual binding."
     )

@@ -99,6 +99,15 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     )
 
 
+def recorded_cluster_id(run: StoreRun | None) -> str:
+    """Return the etcd cluster ID of the selected point if continuous backup reaches it, and "" for a bare snapshot."""
+    if run is None or not isinstance(run.result, Succeeded):
+        return ""
+    fields = run.result.result
+    is_recorded = fields.get("replayed_revision") or fields.get("time", "") > fields.get("started_at", "")
+    return str(fields.get("cluster_id", "")) if is_recorded else ""
+
+
 def _explain_delay(run: StoreRun, now: datetime) -> str:
     assert isinstance(run.task, SelectionPod)
     time = run.task.query.target.time

@@ -112,9 +112,11 @@ RESTORE_SOURCE = f"{GROUP}/restore-source"
 CLAIM_UID = f"{GROUP}/claim-uid"
 #: On PersistentVolumes: identifies the namespace of their claim. See `core.kube.retained_volumes`.
 NAMESPACE_ID = f"{GROUP}/namespace-id"
-#: On PersistentVolumes: the operator has changed the reclaim policy to Retain, and undoes that if the claim is deleted
-#: without its namespace.
+#: On PersistentVolumes: the operator has changed the reclaim policy to Retain. It undoes that if the claim is deleted
+#: and a healthy cluster has replaced the member.
 DELETE_WITH_CLAIM = f"{GROUP}/delete-with-pvc"
+#: On PersistentVolumes: a cluster of this name has run without the volume since its release.
+SUPERSEDED = f"{GROUP}/superseded"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.
 PREVIOUS_CLUSTER_ID = f"{GROUP}/previous-cluster-id"
 #: On StatefulSet, ConfigMap and PersistentVolumeClaims after bootstrap: etcd's cluster ID in hex, as etcdctl prints it.

@@ -1,16 +1,20 @@
-"""The record on a PersistentVolume that lets a member's data outlive its namespace.
+"""The record on a PersistentVolume that lets a member's data outlive its claim.
 
 Deleting a namespace deletes its claims, also while the operator is down. With `deletionPolicy: Retain`, the volume
-therefore gets the reclaim policy Retain in advance, and a copy of the claim's volume record. The copy names the
-namespace by its UID, which distinguishes the two ways in which a claim can disappear:
+therefore gets the reclaim policy Retain in advance, and a copy of the claim's volume record.
 
-- The namespace still exists, so someone deleted the claim on purpose. The volume gets its reclaim policy back.
-- The namespace is gone. The volume is *orphaned*, and stays until an administrator hands it over or deletes it.
+A volume whose claim is gone is a *leftover*. It is *waiting* while it may have the newest data of its cluster, and
+*superseded* once a cluster of that name has run without it. A person adopts or frees a leftover. The operator frees one
+only if a healthy cluster has replaced its member.
 """
 
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from datetime import datetime
+from enum import StrEnum
 
 from etcd_operator.core.kube import names as n
+from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.kube.views import Claim, KubeObject
 
 #: The annotations from which a new EtcdCluster adopts the data of a claim. Its owner can write any other.
@@ -30,6 +34,13 @@ RECORD_KEYS = (
 )
 
 
+class LeftoverState(StrEnum):
+    WAITING = "Waiting"
+    SUPERSEDED = "Superseded"
+    #: The reclaim policy is Delete, and the provisioner has not erased the disk yet.
+    DELETING = "Deleting"
+
+
 class PersistentVolume(KubeObject):
     """A PersistentVolume, with or without a record."""
 
@@ -45,6 +56,38 @@ class PersistentVolume(KubeObject):
     def namespace_id(self) -> str:
         """The recorded result of `identify_namespace`, or ""."""
         return self.annotations.get(n.NAMESPACE_ID, "")
+
+    @property
+    def cluster(self) -> tuple[str, str]:
+        """The namespace and name of the EtcdCluster in the record."""
+        return self.labels.get(n.CLIENT_NAMESPACE, ""), self.labels.get(n.CLIENT_CLUSTER, "")
+
+    @property
+    def cluster_id(self) -> str:
+        return self.annotations.get(n.CLUSTER_ID, "")
+
+    @property
+    def released_at(self) -> datetime | None:
+        """When the volume lost its claim, or None if it has one."""
+        if self.status.get("phase") not in ("Released", "Failed"):
+            return None
+        time = self.status.get("lastPhaseTransitionTime")
+        return parse_timestamp(time) if time else None
+
+    @property
+    def is_marked_superseded(self) -> bool:
+        return n.SUPERSEDED in self.annotations
+
+    @property
+    def is_for_member(self) -> bool:
+        """Whether the volume still refers to a claim of its cluster. An administrator can give it to another claim."""
+        namespace, name = self.cluster
+        member = n.Names(name=name, namespace=namespace, domain="").member_of_claim(self.claim_ref.get("name", ""))
+        return bool(member) and self.claim_ref.get("namespace") == namespace
+
+    @property
+    def is_kept(self) -> bool:
+        return self.reclaim_policy == "Retain" and not self.is_terminating
 
     @property
     def has_recorded_claim(self) -> bool:
@@ -64,11 +107,6 @@ def identify_namespace(namespace: KubeObject) -> str:
     return f"{namespace.metadata['creationTimestamp']}/{namespace.uid}"
 
 
-def describe_orphan_age(namespace_id: str) -> str:
-    """Say how recent orphaned volumes can be. `namespace_id` is that of the present namespace."""
-    return f"They have no write after {namespace_id.partition('/')[0]}, so a later backup has newer data."
-
-
 def record_of(live: KubeObject) -> dict[str, str | None]:
     """Return the record of a claim or a volume. As in a merge patch, an absent key has the value None."""
     return {key: live.annotations.get(key) for key in RECORD_KEYS}
@@ -77,7 +115,7 @@ def record_of(live: KubeObject) -> dict[str, str | None]:
 def retention_patch(volume: PersistentVolume, claim: Claim, cluster: str, namespace_id: str) -> n.Manifest | None:
     """Return the merge patch that makes the volume outlive the claim's namespace, or None if it is up to date."""
     labels = n.client_labels(claim.namespace, cluster)
-    annotations = record_of(claim) | {n.CLAIM_UID: claim.uid, n.NAMESPACE_ID: namespace_id}
+    annotations = record_of(claim) | {n.CLAIM_UID: claim.uid, n.NAMESPACE_ID: namespace_id, n.SUPERSEDED: None}
     patch: n.Manifest = {"metadata": {"labels": labels, "annotations": annotations}}
     if volume.reclaim_policy == "Delete":
         annotations[n.DELETE_WITH_CLAIM] = "true"
@@ -89,7 +127,7 @@ def retention_patch(volume: PersistentVolume, claim: Claim, cluster: str, namesp
 def release_patch(volume: PersistentVolume) -> n.Manifest:
     """Return the merge patch that undoes `retention_patch`. A policy Retain that someone else has set stays."""
     labels = dict.fromkeys((n.CLIENT_NAMESPACE, n.CLIENT_CLUSTER))
-    annotations = dict.fromkeys((*RECORD_KEYS, n.CLAIM_UID, n.NAMESPACE_ID, n.DELETE_WITH_CLAIM))
+    annotations = dict.fromkeys((*RECORD_KEYS, n.CLAIM_UID, n.NAMESPACE_ID, n.DELETE_WITH_CLAIM, n.SUPERSEDED))
     version = volume.metadata["resourceVersion"]
     patch: n.Manifest = {"metadata": {"resourceVersion": version, "labels": labels, "annotations": annotations}}
     if n.DELETE_WITH_CLAIM in volume.annotations:
@@ -97,15 +135,57 @@ def release_patch(volume: PersistentVolume) -> n.Manifest:
     return patch
 
 
-def find_orphans(volumes: Iterable[PersistentVolume], namespace: KubeObject) -> dict[str, PersistentVolume]:
-    """Return those of a cluster's volumes that the most recent earlier namespace has left, by the name of the claim."""
-    orphans = [
-        volume
-        for volume in volumes
-        if volume.namespace_id not in ("", identify_namespace(namespace))
-        if volume.claim_ref.get("namespace") == namespace.name and not volume.is_terminating
-    ]
-    latest = max((volume.namespace_id for volume in orphans), default="")
-    # If a member's claim was replaced, its newer volume wins.
-    orphans.sort(key=lambda volume: volume.created_at)
-    return {volume.claim_ref["name"]: volume for volume in orphans if volume.namespace_id == latest}
+def superseded_patch(*, is_superseded: bool) -> n.Manifest:
+    return {"metadata": {"annotations": {n.SUPERSEDED: "true" if is_superseded else None}}}
+
+
+def find_leftovers(volumes: Iterable[PersistentVolume], claims: Iterable[Claim]) -> list[PersistentVolume]:
+    """Return the kept volumes whose recorded claim is gone. That includes one that is being handed over."""
+    uids = {claim.uid for claim in claims}
+    kept = (volume for volume in volumes if volume.is_kept and volume.is_for_member)
+    return [volume for volume in kept if volume.annotations.get(n.CLAIM_UID) not in uids]
+
+
+def find_waiting(leftovers: Iterable[PersistentVolume]) -> dict[str, PersistentVolume]:
+    """Return the waiting volumes among the leftovers of one cluster, by the name of the claim.
+
+    A later namespace or a later volume of the same member supersedes a leftover, even if no reconcile has marked it.
+    """
+    unmarked = [volume for volume in leftovers if not volume.is_marked_superseded]
+    latest = max((volume.namespace_id for volume in unmarked), default="")
+    return newest_by_claim(volume for volume in unmarked if volume.namespace_id == latest)
+
+
+def newest_by_claim(volumes: Iterable[PersistentVolume]) -> dict[str, PersistentVolume]:
+    """Return the newest of the volumes that refer to each claim name."""
+    return {volume.claim_ref["name"]: volume for volume in sorted(volumes, key=lambda volume: volume.created_at)}
+
+
+def classify_released(volumes: Iterable[PersistentVolume]) -> list[tuple[PersistentVolume, LeftoverState]]:
+    """Return the released volumes of any clusters, each with its state."""
+    by_cluster: defaultdict[tuple[str, str], list[PersistentVolume]] = defaultdict(list)
+    for volume in volumes:
+        if volume.released_at and volume.is_for_member:
+            by_cluster[volume.cluster].append(volume)
+    classified = []
+    for released in by_cluster.values():
+        waiting = {volume.name for volume in find_waiting(volume for volume in released if volume.is_kept).values()}
+        classified += [(volume, _state_of(volume, waiting)) for volume in released]
+    return classified
+
+
+def _state_of(volume: PersistentVolume, waiting_names: Collection[str]) -> LeftoverState:
+    if not volume.is_kept:
+        return LeftoverState.DELETING
+    return LeftoverState.WAITING if volume.name in waiting_names else LeftoverState.SUPERSEDED
+
+
+def last_release(volumes: Iterable[PersistentVolume]) -> datetime | None:
+    """Return the time after which the volumes have no write, or None if one of them has a claim."""
+    times = [volume.released_at for volume in volumes]
+    return max(filter(None, times), default=None) if all(times) else None
+
+
+def describe_age(volumes: Iterable[PersistentVolume]) -> str:
+    time = last_release(volumes)
+    return f"They were released at {timestamp(time)}, and have no later write." if time else ""

@@ -67,7 +67,7 @@ def pass_a_moment(world: Simulation) -> tuple[Manifest, frozenset[str]]:
 def lose_cluster(world: Simulation) -> None:
     world.user.delete("EtcdCluster", "a")
     world.settle()
-    world.user.delete_claims("a")
+    world.user.delete_data("a")
     world.settle()
 
 

@@ -112,7 +112,7 @@ def rebuild(world: Simulation, finish: Finish = finish) -> None:
     world.user.delete(*BINDING)
     world.user.delete("EtcdCluster", "a")
     world.settle()
-    world.user.delete_claims("a")
+    world.user.delete_data("a")
     world.ledger.give_up(frozenset(world.ledger.of_tenant["red"]))
     world.run(5)
     world.user.rebuild("a", FROM_BACKUP)

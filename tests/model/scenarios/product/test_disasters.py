@@ -376,7 +376,7 @@ def test_choice_survives_the_deletion_of_the_backups_that_first_stored_it(world:
     chosen_id = cluster_id(world)
     world.user.delete(*CLUSTER)
     world.settle()
-    world.user.delete_claims("a")
+    world.user.delete_data("a")
     world.settle()
     request(world, "EtcdCluster", FROM_SCHEDULE)
     expected = write_and_store(world)

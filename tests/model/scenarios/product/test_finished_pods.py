@@ -74,7 +74,7 @@ def test_rebuild_selects_its_backup_despite_a_cleaner(world: Simulation) -> None
     world.has_cleaner = True
     world.user.delete(*CLUSTER)
     world.settle()
-    world.user.delete_claims("a")
+    world.user.delete_data("a")
     world.run(5)
     world.user.rebuild("a", FROM_SCHEDULE)
     world.run_until(lambda: world.is_ready(*CLUSTER), 60)

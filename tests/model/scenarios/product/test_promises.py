@@ -114,7 +114,7 @@ def test_backup_that_stays_in_the_manifest_does_not_reset_the_data_again(
     world.user.remove_finalizers(CLUSTER, "a")
     world.run(5)
     if first_start == "from the backup":
-        world.user.delete_claims("a")
+        world.user.delete_data("a")
         world.run(5)
     world.user.create_cluster("a", bootstrap={"from": {"backupRef": {"name": "a-old"}}})
     world.settle()

@@ -1,5 +1,6 @@
-"""The volumes outlive a deleted namespace, and an import of old objects does not serve old data."""
+"""The volumes outlive their claims, and no cluster starts with older data than they have unless its user chose that."""
 
+import copy
 from collections.abc import Callable
 from typing import Any
 
@@ -9,17 +10,10 @@ from etcd_operator.api.cluster.spec import EtcdCluster
 from etcd_operator.clients.kube.errors import Forbidden
 from etcd_operator.controllers.cluster.state.observation import Objects, ObservedVolumes
 from etcd_operator.controllers.cluster.state.retained_volumes import volume_patches
-from etcd_operator.core.kube.names import (
-    CLUSTER_FINALIZER,
-    CLUSTER_ID,
-    DELETE_WITH_CLAIM,
-    REPLACE_VOLUME,
-    client_labels,
-)
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, find_orphans
+from etcd_operator.core.kube.names import CLUSTER_FINALIZER, CLUSTER_ID, DELETE_WITH_CLAIM, REPLACE_VOLUME
+from etcd_operator.core.kube.retained_volumes import PersistentVolume
 from etcd_operator.core.kube.views import Claim, KubeObject
-from kubectl_etcd.model.volumes import binding_patch, claim_for, record_patch
-from model.scenarios.builders_schedule import CLUSTER, FROM_SCHEDULE, restore, start
+from model.scenarios.builders_schedule import CLUSTER, FROM_SCHEDULE, RECORDING, SCHEDULE, restore, start
 from model.scenarios.product.builders import DELETE_VOLUMES, start_cluster
 from model.simulator.product.simulation import Simulation
 
@@ -54,17 +48,12 @@ def assert_waits_for_volumes(world: Simulation) -> None:
 
 
 def hand_over(world: Simulation, count: int | None = None) -> None:
-    """Do what `kubectl etcd adopt-volumes` does, for the first `count` volumes."""
-    store = world.store
-    listed = map(PersistentVolume, store.all(VOLUME, client_labels("ns", "a")))
-    orphans = find_orphans(listed, KubeObject(store.get("Namespace", "ns") or {}))
-    for name, volume in sorted(orphans.items())[:count]:
-        if raw := store.get(CLAIM, name):
-            store.patch(CLAIM, name, record_patch(volume, Claim(raw)))
-        else:
-            raw = store.create(claim_for(volume, "a"))
-        store.patch(VOLUME, volume.name, binding_patch(volume, Claim(raw)))
+    world.user.adopt_volumes("a", count)
     world.settle()
+
+
+def states(world: Simulation) -> set[str]:
+    return set(world.user.leftovers("a").values())
 
 
 def assert_serves(world: Simulation, keys: frozenset[str]) -> None:
@@ -74,8 +63,8 @@ def assert_serves(world: Simulation, keys: frozenset[str]) -> None:
     assert world.keys("a") == keys
 
 
-def wait_for_reclaimer(world: Simulation) -> None:
-    world.run(8, seconds=60)
+def let_time_pass(world: Simulation) -> None:
+    world.run(4, seconds=600)
 
 
 @pytest.mark.parametrize("is_operator_down", [False, True])
@@ -86,7 +75,7 @@ def test_volumes_outlive_the_namespace_and_are_handed_over(world: Simulation, is
         world.faults.stop_operator()
     lose_namespace(world)
     world.faults.repair_operator()
-    wait_for_reclaimer(world)
+    let_time_pass(world)
     assert volumes(world) == before
 
     apply_again(world)
@@ -104,7 +93,7 @@ def test_namespace_that_is_deleted_after_its_cluster_leaves_the_volumes(world: S
     world.user.delete(*CLUSTER)
     world.settle()
     lose_namespace(world)
-    wait_for_reclaimer(world)
+    let_time_pass(world)
     apply_again(world)
     assert_waits_for_volumes(world)
 
@@ -128,47 +117,112 @@ def test_consent_starts_empty_and_the_next_handover_has_the_newer_data(world: Si
     assert old_volumes < volumes(world)
 
 
-def test_store_without_backups_does_not_let_the_cluster_start_empty(world: Simulation) -> None:
+def test_disposable_cluster_starts_in_every_run(world: Simulation) -> None:
     start_cluster(world)
+    before = volumes(world)
     lose_namespace(world)
-    world.user.create_cluster("a", bootstrap={"from": FROM_SCHEDULE, "startEmptyIfNoBackup": True})
-    world.user.schedule("a", 2)
-    world.settle()
-    assert not world.members("a")
-    assert f"its new PVCs, and have an administrator run {COMMAND}" in world.status(*CLUSTER)["message"]
+    apply_again(world)
+    assert "set spec.storage.deletionPolicy to Delete" in world.status(*CLUSTER)["message"]
+    assert [event for event in world.operator.events if "Warning" in event and "UnexpectedData" in event]
+    world.applications.clear()
+    world.user.edit(*CLUSTER, storage=DELETE_VOLUMES)
+    for _ in range(2):
+        assert_serves(world, frozenset())
+        lose_namespace(world)
+        assert world.user.leftovers("a") == dict.fromkeys(before, "Superseded")
+        apply_again(world)
 
 
-def test_cluster_that_waits_for_its_backup_names_the_volumes(world: Simulation) -> None:
-    start_cluster(world)
-    keys = stop_writing(world)
+# --- A store and volumes
+
+REBUILD = {"from": FROM_SCHEDULE, "startEmptyIfNoBackup": True}
+
+
+def start_production(world: Simulation, **schedule: Any) -> tuple[frozenset[str], frozenset[str]]:
+    """Back up and write. Return the keys of the backup, and all keys."""
+    world.user.create_cluster("a", bootstrap=REBUILD)
+    world.user.schedule("a", 2, **schedule)
+    world.settle()
+    world.user.fill("a", 10)
+    world.wait_for_scheduled_backups(1)
+    saved = world.keys("a")
+    world.user.fill("a", 1)
+    world.run(5, seconds=3)
+    return saved, world.keys("a")
+
+
+def apply_production(world: Simulation) -> None:
+    world.user.apply_again(*SCHEDULE)
+    apply_again(world)
+
+
+def test_snapshot_that_is_seconds_older_than_the_volumes_is_not_restored(world: Simulation) -> None:
+    _, keys = start_production(world)
     lose_namespace(world)
-    world.user.create_cluster("a", bootstrap={"from": FROM_SCHEDULE})
-    world.settle()
-    assert f"its new PVCs, and have an administrator run {COMMAND}" in world.status(*CLUSTER)["message"]
-    world.user.delete(*CLUSTER)
-    for claim in world.store.all(CLAIM):
-        world.user.delete(CLAIM, claim["metadata"]["name"])
-    world.settle()
-    hand_over(world)
-    world.user.create_cluster("a")
+    apply_production(world)
+    assert_waits_for_volumes(world)
+    message, (backup,) = world.status(*CLUSTER)["message"], list(world.bucket.backups.values())[-1:]
+    (volume,) = world.store.all(VOLUME)
+    assert backup.manifest.started_at in message
+    assert volume["status"]["lastPhaseTransitionTime"] in message
+    assert f"'kubectl etcd restore a -n ns --from {backup.manifest.name}'" in message
+    hand_over(world)  # The cluster has created nothing that is in the way.
     assert_serves(world, keys)
 
 
-def test_offer_of_volumes_that_a_later_cluster_has_outlived_says_how_old_they_are(world: Simulation) -> None:
-    start_cluster(world)
-    stop_writing(world)
+def test_named_backup_is_restored_although_the_volumes_are_newer(world: Simulation) -> None:
+    saved, _ = start_production(world)
     lose_namespace(world)
-    apply_again(world)
-    recreated_at = world.store.get("Namespace", "ns")["metadata"]["creationTimestamp"]
-    world.user.accept_other_data("a")
-    assert_serves(world, frozenset())
-    world.user.delete(*CLUSTER)
-    for claim in world.store.all(CLAIM):
-        world.user.delete(CLAIM, claim["metadata"]["name"])
+    apply_production(world)
+    world.user.correct_bootstrap("a", {**FROM_SCHEDULE, "name": list(world.bucket.backups)[-1]})
     world.settle()
+    assert_serves(world, saved)
+    assert states(world) == {"Superseded"}
+
+
+def test_continuous_backup_is_restored_and_its_old_volumes_are_never_offered_again(world: Simulation) -> None:
+    _, keys = start_production(world, **RECORDING)
+    old_volumes = volumes(world)
+    lose_namespace(world)
+    apply_production(world)
+    assert_serves(world, keys)
+    assert not [event for event in world.operator.events if "UnexpectedData" in event]
+
+    lose_namespace(world)
+    world.user.delete_volumes(volumes(world) - old_volumes)
     world.user.create_cluster("a", bootstrap={"from": FROM_SCHEDULE})
     world.settle()
-    assert f"They have no write after {recreated_at}" in world.status(*CLUSTER)["message"]
+    assert "adopt-volumes" not in world.status(*CLUSTER)["message"]
+    assert world.user.leftovers("a") == dict.fromkeys(old_volumes, "Superseded")
+
+
+def test_continuous_backup_that_ended_early_is_not_restored(world: Simulation) -> None:
+    start_production(world, **RECORDING)
+    world.recorders.hang = True
+    world.user.fill("a", 1)
+    world.run(4, seconds=60)
+    lose_namespace(world)
+    world.recorders.hang = False
+    apply_production(world)
+    assert_waits_for_volumes(world)
+
+
+def test_store_without_backups_does_not_let_the_cluster_start_empty(world: Simulation) -> None:
+    start_cluster(world)
+    lose_namespace(world)
+    world.user.create_cluster("a", bootstrap=REBUILD)
+    world.user.schedule("a", 2)
+    world.settle()
+    assert_waits_for_volumes(world)
+
+
+def test_cluster_that_waits_for_its_store_can_adopt_the_volumes(world: Simulation) -> None:
+    _, keys = start_production(world)
+    lose_namespace(world)
+    apply_again(world)
+    assert COMMAND in world.status(*CLUSTER)["message"]
+    hand_over(world)
+    assert_serves(world, keys)
 
 
 def test_cluster_from_before_the_upgrade_gets_its_volumes_retained(world: Simulation) -> None:
@@ -229,29 +283,107 @@ def delete_cluster_and_claims(world: Simulation) -> None:
     [lambda world: None, lambda world: world.operator.restart(), lose_namespace],
     ids=["nothing", "operator restarts", "namespace is deleted"],
 )
-def test_deleted_claims_of_a_deleted_cluster_free_their_disks(
+def test_deleted_claims_of_a_deleted_cluster_keep_their_disks(
     world: Simulation, meanwhile: Callable[[Simulation], None]
 ) -> None:
     start_cluster(world)
+    keys = stop_writing(world)
     delete_cluster_and_claims(world)
     meanwhile(world)
-    wait_for_reclaimer(world)
-    assert not volumes(world)
+    let_time_pass(world)
     apply_again(world)
-    assert world.is_ready(*CLUSTER)
+    assert_waits_for_volumes(world)
+    hand_over(world)
+    assert_serves(world, keys)
 
 
-@pytest.mark.parametrize(
-    "patch", [{"metadata": {"annotations": {DELETE_WITH_CLAIM: None}}}, {"spec": {"claimRef": {"uid": None}}}]
-)
-def test_administrator_can_keep_the_volume_of_a_deleted_claim(world: Simulation, patch: dict[str, Any]) -> None:
-    start_cluster(world)
-    before = volumes(world)
+def test_hibernated_cluster_resumes_on_the_volumes_of_its_deleted_claims(world: Simulation) -> None:
+    start_cluster(world, members=3)
+    keys = stop_writing(world)
+    world.user.edit(*CLUSTER, hibernation={"enabled": True})
+    world.settle()
+    world.user.delete_claims("a")
+    let_time_pass(world)
+    world.user.edit(*CLUSTER, hibernation={"enabled": False})
+    world.settle()
+    assert COMMAND in world.status(*CLUSTER)["message"]
+    hand_over(world, count=2)
+    assert not world.members("a")
+    hand_over(world)
+    assert_serves(world, keys)
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_running_cluster_that_loses_all_claims_names_its_volumes(world: Simulation, is_paused: bool) -> None:
+    start_cluster(world, members=3)
+    keys, before = stop_writing(world), volumes(world)
+    world.user.edit(*CLUSTER, paused=is_paused)
+    world.user.delete_claims("a")
+    for number in range(3):
+        world.store.delete("Pod", f"a-{number}")
+    world.run(10)
+    let_time_pass(world)
+    assert world.user.leftovers("a") == dict.fromkeys(before, "Waiting")
+    advice = f"its new PVCs (data-a-0, data-a-1, data-a-2), and have an administrator run {COMMAND}"
+    assert advice in world.status(*CLUSTER)["message"]
     delete_cluster_and_claims(world)
-    for name in before:
-        world.store.patch(VOLUME, name, patch)
-    wait_for_reclaimer(world)
-    assert volumes(world) == before
+    hand_over(world)
+    world.user.rebuild("a", None)
+    assert_serves(world, keys)
+
+
+def test_cluster_starts_without_one_of_three_claims_and_frees_its_disk(world: Simulation) -> None:
+    start_cluster(world, members=3)
+    keys, volume = stop_writing(world), Claim(world.claims("a")[0]).volume_name
+    world.user.delete(*CLUSTER)
+    world.run(5)
+    world.store.delete(CLAIM, "data-a-0")
+    apply_again(world)
+    assert_serves(world, keys)
+    assert volume not in volumes(world)
+
+
+def test_volume_stays_after_its_member_starts_from_a_copy_that_may_be_older(world: Simulation) -> None:
+    start_cluster(world)
+    keys = stop_writing(world)
+    (claim,) = copy.deepcopy(world.claims("a"))
+    delete_cluster_and_claims(world)
+    original = claim["spec"]["volumeName"]
+    world.kubernetes.nodes.volumes["copy"] = copy.deepcopy(world.kubernetes.nodes.volumes[original])
+    spec = world.store.get(VOLUME, original)["spec"] | {"claimRef": {"namespace": "ns", "name": "data-a-0"}}
+    world.store.create({"kind": VOLUME, "metadata": {"name": "copy"}, "spec": spec})
+    metadata = {key: claim["metadata"][key] for key in ("name", "namespace", "labels", "annotations")}
+    world.store.create({"kind": CLAIM, "metadata": metadata, "spec": claim["spec"] | {"volumeName": "copy"}})
+    apply_again(world)
+    assert_serves(world, keys)
+    assert world.user.leftovers("a") == {original: "Superseded"}
+
+
+@pytest.mark.parametrize("allow_decrease", [False, True])
+def test_volumes_stay_after_a_quorum_recovery_without_them(world: Simulation, allow_decrease: bool) -> None:
+    start_cluster(world, members=3)
+    stop_writing(world)
+    lost = [Claim(raw).volume_name for raw in world.claims("a")[:2]]
+    for number in range(2):
+        world.store.delete(CLAIM, f"data-a-{number}")
+        world.store.delete("Pod", f"a-{number}")
+    world.run(10, seconds=15)
+    world.user.edit(*CLUSTER, recovery={"allowRevisionDecrease": allow_decrease})
+    world.user.recover("a", "a-2", accept_data_loss=True)
+    world.settle()
+    let_time_pass(world)
+    assert world.is_ready(*CLUSTER), world.describe()
+    assert world.user.leftovers("a") == dict.fromkeys(lost, "Superseded")
+
+
+def test_administrator_can_keep_the_volume_of_a_running_cluster(world: Simulation) -> None:
+    start_cluster(world, members=3)
+    volume = Claim(world.claims("a")[0]).volume_name
+    world.store.patch(VOLUME, volume, {"metadata": {"annotations": {DELETE_WITH_CLAIM: None}}})
+    world.store.delete(CLAIM, "data-a-0")
+    world.store.delete("Pod", "a-0")
+    world.settle()
+    assert world.user.leftovers("a") == {volume: "Superseded"}
 
 
 def test_claim_that_names_the_volume_of_another_claim_does_not_change_it(world: Simulation) -> None:
@@ -268,8 +400,8 @@ def test_storage_class_that_retains_is_not_overruled(world: Simulation) -> None:
     world.kubernetes.reclaim_policy = "Retain"
     start_cluster(world)
     before = volumes(world)
-    delete_cluster_and_claims(world)
-    wait_for_reclaimer(world)
+    world.user.edit(*CLUSTER, storage=DELETE_VOLUMES)
+    world.settle()
     lose_namespace(world)
     apply_again(world)
     assert before < volumes(world)
@@ -281,7 +413,7 @@ def test_volume_of_a_replaced_member_stays_and_is_not_handed_over(world: Simulat
     keys, claim = stop_writing(world), Claim(world.claims("a")[0])
     world.user.annotate(*CLUSTER, REPLACE_VOLUME, claim.uid)
     world.settle()
-    wait_for_reclaimer(world)
+    let_time_pass(world)
     current = {Claim(raw).volume_name for raw in world.claims("a")}
     assert volumes(world) - current == {claim.volume_name}
     lose_namespace(world)

@@ -46,7 +46,7 @@ def apply_namespace_again(world: Simulation, **cluster_fields: Any) -> None:
     world.user.delete(*CLUSTER)
     delete_backup_objects(world)
     world.settle()
-    world.user.delete_claims("a")
+    world.user.delete_data("a")
     world.settle()
     world.user.apply_again(*SCHEDULE)
     world.settle()

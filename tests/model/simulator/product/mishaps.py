@@ -149,7 +149,7 @@ def _recreate_cluster(scene: Scene) -> None:
     user.remove_finalizers("EtcdCluster", scene.cluster)
     scene.world.run(3)
     if scene.chance():
-        user.delete_claims(scene.cluster)
+        user.delete_data(scene.cluster)
         scene.world.run(2)
     user.apply_again("EtcdCluster", scene.cluster)
 

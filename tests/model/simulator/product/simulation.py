@@ -30,11 +30,11 @@ class Simulation(ProductWorld):
             self.run(5)
 
     def recreate_cluster(self, name: str) -> None:
-        """Delete a cluster and its claims by force, and apply it again."""
+        """Delete a cluster and its volumes by force, and apply it again."""
         self.user.delete("EtcdCluster", name)
         self.user.remove_finalizers("EtcdCluster", name)
         self.run(5)
-        self.user.delete_claims(name)
+        self.user.delete_data(name)
         self.run(5)
         self.user.apply_again("EtcdCluster", name)
         self.settle()

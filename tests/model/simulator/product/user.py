@@ -2,7 +2,7 @@
 
 import base64
 import copy
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 
 from etcd_operator.api.backup import EtcdBackup
@@ -22,9 +22,13 @@ from etcd_operator.core.kube.names import (
     GIVE_UP_PREVIOUS_DATA,
     REPLACE_VOLUME,
     Manifest,
+    client_labels,
 )
+from etcd_operator.core.kube.retained_volumes import PersistentVolume, classify_released, find_leftovers
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.views import Claim, KubeObject
 from etcd_operator.core.pki.issuing import generate_ca
+from kubectl_etcd.model.volumes import binding_patch, check_handover, choose_volumes, claim_for, record_patch
 from model.simulator.advice import recovery_request
 from model.simulator.applied import DELETE_ALL
 from model.simulator.issuer import Issuer
@@ -252,11 +256,42 @@ class User:
             self._store.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": encoded})
 
     def delete_claims(self, cluster: str) -> None:
-        """Delete the claims of a deleted cluster, and whatever else it has left behind."""
+        """Delete the claims of a deleted or stopped cluster. With `deletionPolicy: Retain`, their volumes stay."""
+        self._ledger.deletable_volumes.add(cluster)
+        for raw in self._world.claims(cluster):
+            self._store.delete(raw["kind"], raw["metadata"]["name"])
+
+    def delete_data(self, cluster: str) -> None:
+        """Delete the claims and volumes of a deleted cluster, and whatever else it has left behind."""
         if self._store.get("EtcdCluster", cluster) is None:
             self._ledger.deletable_volumes.add(cluster)
+            self.delete_volumes(volume.name for volume in self._volumes(cluster))
             for raw in self._store.all(labels={CLUSTER_LABEL: cluster}):
                 self._store.delete(raw["kind"], raw["metadata"]["name"])
+
+    def delete_volumes(self, names: Iterable[str]) -> None:
+        for name in names:
+            self._store.patch("PersistentVolume", name, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
+
+    def leftovers(self, cluster: str) -> dict[str, str]:
+        """Return the states that `kubectl etcd volumes` shows, by volume name."""
+        return {volume.name: state.value for volume, state in classify_released(self._volumes(cluster))}
+
+    def adopt_volumes(self, cluster: str, count: int | None = None) -> None:
+        """Do what `kubectl etcd adopt-volumes` does, for the first `count` volumes."""
+        claims = Claim.by_name(self._world.claims(cluster))
+        volumes = choose_volumes(find_leftovers(self._volumes(cluster), claims.values()), ())
+        check_handover(cluster, volumes, claims, KubeObject.optional(self._store.get("ConfigMap", f"{cluster}-config")))
+        for name, volume in sorted(volumes.items())[:count]:
+            if claim := claims.get(name):
+                self._store.patch("PersistentVolumeClaim", name, record_patch(volume, claim))
+            else:
+                claim = Claim(self._store.create(claim_for(volume, cluster)))
+            self._store.patch("PersistentVolume", volume.name, binding_patch(volume, claim))
+
+    def _volumes(self, cluster: str) -> list[PersistentVolume]:
+        labels = client_labels(CLUSTERS[cluster], cluster)
+        return [PersistentVolume(raw) for raw in self._store.all("PersistentVolume", labels)]
 
     def recover(self, cluster: str, member: str, *, accept_data_loss: bool = False) -> None:
         """Request a quorum recovery. That is consent only during an outage."""

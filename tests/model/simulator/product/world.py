@@ -164,7 +164,7 @@ class ProductWorld:
             self._write()
             self._follow_timelines()
             self.recorders.run()
-        return [] if self.is_operator_down else [*self.queue.run(), *self.operator.reclaim_volumes()]
+        return [] if self.is_operator_down else self.queue.run()
 
     def run(self, steps: int, seconds: float = 1.0) -> None:
         for _ in range(steps):
@@ -240,14 +240,18 @@ class ProductWorld:
             self._reclaim_volumes()
 
     def _reclaim_volumes(self) -> None:
-        """Erase the volumes that have lost their claim, unless their reclaim policy is Retain."""
+        """Release the volumes that have lost their claim, and erase them unless their reclaim policy is Retain."""
         for volume in self.store.all("PersistentVolume"):
             reference = volume["spec"]["claimRef"]
             claim = self.store.get("PersistentVolumeClaim", reference["name"])
             is_released = "uid" in reference and (claim is None or claim["metadata"]["uid"] != reference["uid"])
+            phase = "Released" if is_released else "Bound"
             if is_released and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
                 self.kubernetes.nodes.volumes.pop(volume["metadata"]["name"], None)
                 self.store.remove(volume)
+            elif volume.get("status", {}).get("phase", "Bound") != phase:
+                volume["status"] = {"phase": phase, "lastPhaseTransitionTime": timestamp(self.now)}
+                self.store.touch(volume)
 
     # --- Clients
 

@@ -37,7 +37,6 @@ from etcd_operator.controllers.cluster.controller.polling import (
     processes_digest,
     schedule_polls,
 )
-from etcd_operator.controllers.cluster.controller.reclaimer import VolumeReclaimer
 from etcd_operator.controllers.cluster.execute.executor import AcceptedMutations, ClusterExecutor
 from etcd_operator.controllers.cluster.execute.proxy_drain import Proxies
 from etcd_operator.controllers.cluster.observe.clients import ClientObserver
@@ -163,8 +162,6 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         self._finalizer = ClusterFinalizer(context)
         self._copies_finalizer = CopiesFinalizer(context, self._clients)
         self._fleet = Fleet(context)
-        #: The leader runs it beside the reconciles.
-        self.reclaimer = VolumeReclaimer(context)
 
     async def sync(self, memory: ClusterMemory, raw: Manifest) -> Result:
         """Reconcile once. Raises KubeError for a failure that may be transient; rejections go into the status."""

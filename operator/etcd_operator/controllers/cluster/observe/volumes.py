@@ -1,4 +1,4 @@
-"""Reads a cluster's PersistentVolumes. They are not watched, so they are read only after a claim has changed."""
+"""Reads a cluster's PersistentVolumes. They are not watched, so they are read only while something may be due."""
 
 from dataclasses import dataclass
 
@@ -12,7 +12,7 @@ from etcd_operator.controllers.cluster.state.observation import ObservedVolumes
 from etcd_operator.controllers.cluster.state.retained_volumes import recorded_claims, volume_patches
 from etcd_operator.core.apiserver.served_data import is_other_data_accepted
 from etcd_operator.core.kube.names import client_labels
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, find_orphans, identify_namespace
+from etcd_operator.core.kube.retained_volumes import PersistentVolume, find_leftovers, identify_namespace
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.runtime.settings import Settings
 
@@ -25,34 +25,31 @@ class VolumeObserver:
 
     #: The `_digest` for which the volumes were last seen to be up to date.
     _synced_digest: int | None = None
-    #: No volume can become an orphan of an earlier namespace while this one exists.
-    _may_have_orphans: bool = True
     #: A new process evaluates all clusters at once, and must do so without requests. The next evaluation catches up.
     _is_first: bool = True
 
     async def observe(self, kube: Kube, settings: Settings, inventory: Inventory, *, refresh: bool) -> ObservedVolumes:
         """Raises `KubeError` only if a new cluster must wait for the result."""
-        is_deferred = self._is_first and not refresh
+        cluster = inventory.cluster
+        is_new = cluster.status.bootstrap is None and not is_other_data_accepted(cluster)
+        is_deferred = self._is_first and not refresh and not is_new
         self._is_first = False
         if not settings.may_use_cluster_resources:
             return ObservedVolumes(is_forbidden=True)
-        cluster = inventory.cluster
-        is_new = cluster.status.bootstrap is None and not is_other_data_accepted(cluster)
-        needs_orphans = is_new and self._may_have_orphans
-        if not needs_orphans and (is_deferred or self._synced_digest == _digest(inventory)):
+        if is_deferred or self._synced_digest == _digest(inventory):
             return ObservedVolumes()
         try:
-            volumes = await _read(kube, inventory, with_orphans=needs_orphans)
+            volumes = await _read(kube, inventory)
         except Forbidden:
             return ObservedVolumes(is_forbidden=True)
         except KubeError as error:
-            if needs_orphans:
+            if is_new:
                 raise
             log.info("volumes.read_failed", error=str(error))
             return ObservedVolumes()
-        if needs_orphans:
-            self._may_have_orphans = bool(volumes.orphans)
-        self._synced_digest = None if volume_patches(cluster, inventory.objects, volumes) else _digest(inventory)
+        are_marked = all(volume.is_marked_superseded for volume in volumes.leftovers)
+        is_synced = are_marked and not volume_patches(cluster, inventory.objects, volumes)
+        self._synced_digest = _digest(inventory) if is_synced else None
         return volumes
 
 
@@ -61,15 +58,15 @@ def _digest(inventory: Inventory) -> int:
     return hash((inventory.cluster.spec.storage.deletion_policy, versions))
 
 
-async def _read(kube: Kube, inventory: Inventory, *, with_orphans: bool) -> ObservedVolumes:
+async def _read(kube: Kube, inventory: Inventory) -> ObservedVolumes:
     names = inventory.names
     namespace = KubeObject.optional(await kube.get(NAMESPACES, None, names.namespace))
     if namespace is None:
         return ObservedVolumes()
     volumes = PersistentVolume.by_name(await kube.list(PVS, None, labels=client_labels(names.namespace, names.name)))
-    orphans = find_orphans(volumes.values(), namespace) if with_orphans else {}
+    leftovers = tuple(find_leftovers(volumes.values(), inventory.objects.claims.values()))
     if inventory.cluster.spec.storage.deletion_policy == "Retain":
         for claim in recorded_claims(inventory.objects):
             if claim.volume_name not in volumes and (raw := await kube.get(PVS, None, claim.volume_name)):
                 volumes[claim.volume_name] = PersistentVolume(raw)
-    return ObservedVolumes(by_name=volumes, orphans=orphans, namespace_id=identify_namespace(namespace))
+    return ObservedVolumes(by_name=volumes, leftovers=leftovers, namespace_id=identify_namespace(namespace))

@@ -46,6 +46,7 @@ from etcd_operator.controllers.cluster.operations.storage import (
     claims,
     cluster_id,
     expansion,
+    persistent_volumes,
     retention,
 )
 from etcd_operator.controllers.cluster.operations.storage import replacement as volumes
@@ -146,7 +147,8 @@ PREFLIGHT_RULES = (
     Rule(deletion.protect_objects),
     Rule(deletion.release_objects),
     # A volume gets its new record before the members start on restored data.
-    Rule(deletion.sync_persistent_volumes),
+    Rule(persistent_volumes.sync_persistent_volumes),
+    Rule(persistent_volumes.supersede_other_data),
     Rule(workload.stop_copied_workloads, blocks={Trait.ANY}),
     Rule(workload.halt_when_blocked),
     Rule(retention.delete_cleanup_pods),
@@ -192,6 +194,7 @@ RULES = (
     # --- Bootstrap. Later rules need the cluster's identity and certificates. The cluster ID is recorded in the status
     # first, then on the claims, then on the ConfigMap.
     Rule(bootstrap.wait_for_valid_spec, Trait.WHILE_HIBERNATED),
+    Rule(initial_data.compare_store_with_volumes, blocks={Trait.ANY}),
     Rule(bootstrap.record_bootstrap, blocks={Trait.ANY}),
     Rule(bootstrap.remove_abandoned_members, blocks={Trait.ANY}),
     Rule(bootstrap.restart_bootstrap_after_change, blocks={Trait.ANY}, operation=OperationName.BOOTSTRAP),
@@ -312,6 +315,7 @@ RULES = (
         blocks={Trait.REPORTS_PROGRESS},
     ),
     Rule(volumes.delete_unprovisioned_claims, Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS),
+    Rule(persistent_volumes.settle_own_leftovers, Trait.DISRUPTIVE | Trait.USES_DATA_RECORDS),
     Rule(retention.delete_old_data, Trait.DISRUPTIVE, operation=OperationName.CLEANUP),
     Rule(bootstrap.select_initial_data),
     Rule(initial_data.start_empty, Trait.USES_DATA_RECORDS, blocks={Trait.ANY}, operation=OperationName.BOOTSTRAP),

@@ -122,8 +122,8 @@ class ObservedVolumes:
 
     #: Empty while the volumes are known to be up to date.
     by_name: Mapping[str, PersistentVolume] = field(default_factory=dict)
-    #: By claim name. Read only until the status records the bootstrap, and not if the user has accepted other data.
-    orphans: Mapping[str, PersistentVolume] = field(default_factory=dict)
+    #: The result of `find_leftovers`. Empty while all are known to be marked as superseded.
+    leftovers: tuple[PersistentVolume, ...] = ()
     namespace_id: str = ""
     is_forbidden: bool = False
 

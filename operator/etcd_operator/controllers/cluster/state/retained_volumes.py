@@ -1,22 +1,35 @@
-"""Decides which PersistentVolumes to retain, and keeps a new cluster from ignoring those of a deleted namespace.
+"""Decides which PersistentVolumes to retain, and keeps a cluster from starting with less data than its leftovers have.
 
 `core.kube.retained_volumes` explains the design.
 """
 
+from collections.abc import Mapping
+from datetime import timedelta
+
 from etcd_operator.api.cluster.spec import EtcdCluster
+from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation, ObservedVolumes
-from etcd_operator.core.apiserver.served_data import describe_consent
+from etcd_operator.core.apiserver.served_data import describe_consent, is_other_data_accepted
+from etcd_operator.core.backup.selection_pod import recorded_cluster_id
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 from etcd_operator.core.kube.retained_volumes import (
     PersistentVolume,
-    describe_orphan_age,
+    describe_age,
+    find_waiting,
+    last_release,
     record_of,
     release_patch,
     retention_patch,
 )
+from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim
-from etcd_operator.core.problem import list_names
+from etcd_operator.core.problem import list_names, sentences
+
+#: A deleted namespace stops the recorder together with the members, and releases their volumes up to this much later.
+#: A snapshot gets no such allowance, because clients can have written since.
+TERMINATION_ALLOWANCE = timedelta(minutes=3)
+_DISPOSABLE_ADVICE = "If this cluster's data is always disposable, set spec.storage.deletionPolicy to Delete."
 
 
 def recorded_claims(objects: Objects) -> list[Claim]:
@@ -38,42 +51,90 @@ def volume_patches(cluster: EtcdCluster, objects: Objects, volumes: ObservedVolu
     return patches
 
 
+def waiting_volumes(observed: Observation) -> dict[str, PersistentVolume]:
+    """Return the waiting leftovers by the name of their claim, unless the user has given up their data."""
+    return {} if is_other_data_accepted(observed.cluster) else find_waiting(observed.volumes.leftovers)
+
+
 def describe_pending_handover(observed: Observation, applied: AppliedCluster) -> str | None:
-    """Return why the cluster must not start before it gets the orphaned volumes, or `None` if it may."""
-    has_source = observed.cluster.spec.bootstrap.from_ is not None and not applied.empty_start
-    if not applied.bootstrapped and not has_source:
-        return describe_orphans(observed)
-    orphans = observed.volumes.orphans.items()
-    is_pending = any(_awaits_handover(volume, observed.objects.claims.get(name), applied) for name, volume in orphans)
-    return describe_orphans(observed) if is_pending else None
-
-
-def _awaits_handover(volume: PersistentVolume, claim: Claim | None, applied: AppliedCluster) -> bool:
-    if claim is None:
-        # The handover has begun with another member. The StatefulSet would give this one an empty volume.
-        return volume.annotations.get(CLUSTER_ID) == applied.cluster_id
-    if claim.volume_name != volume.name:
-        return False
-    # A claim from a Velero backup has the record of that time, which can name the data from before a restore.
-    return not volume.is_bound_to(claim) or record_of(claim) != record_of(volume)
-
-
-def describe_orphans(observed: Observation) -> str | None:
-    """Name the orphaned volumes and the ways to proceed, or return `None` if there are none."""
-    offer = offer_orphans(observed)
-    return offer and f"The cluster does not start. {offer} {describe_consent(observed.cluster)}"
-
-
-def offer_orphans(observed: Observation) -> str | None:
-    """Name the orphaned volumes and the command that hands them over, or return `None` if there are none."""
-    volumes = sorted(volume.name for volume in observed.volumes.orphans.values())
-    if not volumes:
+    """Return why the cluster must not start before it gets the waiting volumes, or `None` if it may."""
+    cluster, waiting = observed.cluster, waiting_volumes(observed)
+    if not waiting or (cluster.status.bootstrap is not None and not applied.is_hibernated):
         return None
-    metadata = observed.cluster.metadata
-    has_new_claims = any(claim.volume_name not in volumes for claim in observed.objects.claims.values())
-    first = "delete this EtcdCluster and its new PVCs, and " if has_new_claims else ""
-    return (
-        f"A deleted namespace left the cluster's data in PersistentVolumes {list_names(volumes, limit=3)}. "
-        f"{describe_orphan_age(observed.volumes.namespace_id)} To use them, "
-        f"{first}have an administrator run 'kubectl etcd adopt-volumes {metadata.name} -n {metadata.namespace}'."
+    if _is_handover_incomplete(observed.objects.claims, waiting):
+        return _describe_refusal(observed, "The cluster does not start.", describe_consent(cluster))
+    if not applied.bootstrapped:
+        return _describe_older_start(observed, applied)
+    unclaimed = {name: volume for name, volume in waiting.items() if name not in observed.objects.claims}
+    if _are_needed_for_quorum(unclaimed, applied):
+        return _describe_refusal(observed, "The cluster does not start without its PVCs.", describe_consent(cluster))
+    return None
+
+
+def _is_handover_incomplete(claims: Mapping[str, Claim], waiting: Mapping[str, PersistentVolume]) -> bool:
+    pairs = [(volume, claims[name]) for name, volume in waiting.items() if name in claims]
+    named = [(volume, claim) for volume, claim in pairs if claim.volume_name == volume.name]
+    if named and len(pairs) < len(waiting):
+        return True  # The StatefulSet would give the other members empty volumes.
+    # A claim from a Velero backup has the record of that time, which can name the data from before a restore.
+    return any(not volume.is_bound_to(claim) or record_of(claim) != record_of(volume) for volume, claim in named)
+
+
+def _are_needed_for_quorum(volumes: Mapping[str, PersistentVolume], applied: AppliedCluster) -> bool:
+    own = {name for name, volume in volumes.items() if volume.cluster_id == applied.cluster_id}
+    return 2 * len(own.intersection(map(applied.names.claim, applied.members))) > len(applied.members)
+
+
+def _describe_older_start(observed: Observation, applied: AppliedCluster) -> str | None:
+    """Return why a new cluster would lose data that the waiting volumes have, or `None` if the user has chosen that."""
+    cluster, initial = observed.cluster, observed.initial_data
+    source = cluster.spec.bootstrap.from_
+    if source is None:
+        if cluster.spec.storage.deletion_policy == "Delete":
+            return None
+        return _describe_refusal(observed, "The cluster does not start.", describe_consent(cluster), _DISPOSABLE_ADVICE)
+    if initial.empty_store or applied.empty_start:
+        state = f"The cluster does not start empty, although {initial.empty_store or 'its store'} has no backup."
+        return _describe_refusal(observed, state, describe_consent(cluster))
+    if not source.is_latest or initial.source is None or _is_as_new_as_volumes(observed, initial.source):
+        return None
+    metadata, point = cluster.metadata, initial.source
+    as_of = f", from {timestamp(point.time)}," if point.time else ""
+    state = f"The cluster does not start, because the latest point in its store{as_of} may lack writes."
+    command = f"kubectl etcd restore {metadata.name} -n {metadata.namespace} --from {point.location.stored_name}"
+    at = f" --at {point.location.revision}" if point.location.revision else ""
+    return _describe_refusal(observed, state, f"To give up those writes, run '{command}{at}'.")
+
+
+def _is_as_new_as_volumes(observed: Observation, point: RestoreSource) -> bool:
+    volumes = waiting_volumes(observed).values()
+    released_at = last_release(volumes)
+    if released_at is None or point.time is None:
+        return False
+    is_recorded = {volume.cluster_id for volume in volumes} == {recorded_cluster_id(observed.initial_data.run)}
+    return point.time > released_at - (TERMINATION_ALLOWANCE if is_recorded else timedelta())
+
+
+def _describe_refusal(observed: Observation, state: str, *alternatives: str) -> str:
+    return sentences(state, _describe_offer(observed, waiting_volumes(observed)), *alternatives)
+
+
+def offer_volumes(observed: Observation, applied: AppliedCluster) -> str | None:
+    """Name the waiting volumes and the command that hands them over, if the cluster has no data without them."""
+    waiting = waiting_volumes(observed)
+    if waiting and (applied.awaits_backup or _are_needed_for_quorum(waiting, applied)):
+        return _describe_offer(observed, waiting)
+    return None
+
+
+def _describe_offer(observed: Observation, waiting: Mapping[str, PersistentVolume]) -> str:
+    metadata, claims = observed.cluster.metadata, observed.objects.claims
+    taken = sorted(name for name in waiting if name in claims and claims[name].volume_name != waiting[name].name)
+    first = f"delete this EtcdCluster and its new PVCs ({list_names(taken)}), and " if taken else ""
+    volumes = sorted(volume.name for volume in waiting.values())
+    return sentences(
+        f"The cluster's earlier data is in PersistentVolumes {list_names(volumes, limit=3)}.",
+        describe_age(waiting.values()),
+        f"To use them, {first}have an administrator run "
+        f"'kubectl etcd adopt-volumes {metadata.name} -n {metadata.namespace}'.",
     )

@@ -12,7 +12,6 @@ from urllib.parse import urlsplit
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import ApiServerUse, ApiServerUses, Observation
 from etcd_operator.controllers.cluster.state.records.cluster import find_bootstrap_proof, is_leftover
-from etcd_operator.controllers.cluster.state.retained_volumes import describe_orphans
 from etcd_operator.core.apiserver.arguments import UnreadableArgumentsError, servers_and_prefix, split_servers
 from etcd_operator.core.apiserver.overrides import container_overrides
 from etcd_operator.core.apiserver.served_data import ServedData, describe_consent
@@ -56,15 +55,13 @@ def describe_refused_start(observed: Observation, applied: AppliedCluster) -> st
 
 
 def may_start_empty(observed: Observation) -> bool:
-    """Whether no earlier EtcdCluster with this name has left orphaned volumes, or an API server that may connect."""
-    may_connect = any(_may_connect(use, observed.names) for use in observed.api_server_uses.items)
-    return not may_connect and not observed.volumes.orphans
+    """Whether no API server of an earlier EtcdCluster with this name may connect."""
+    return not any(_may_connect(use, observed.names) for use in observed.api_server_uses.items)
 
 
 def describe_refused_empty_start(observed: Observation) -> str | None:
     """Return why `may_start_empty` is false, or `None` if it is true."""
-    refusal = _describe_refusal(observed, "The cluster does not start empty.", lambda served: False)
-    return describe_orphans(observed) or refusal
+    return _describe_refusal(observed, "The cluster does not start empty.", lambda served: False)
 
 
 def describe_refused_backup(observed: Observation, source_hash: str, source_cluster_id: str) -> str | None:

@@ -43,7 +43,7 @@ from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
 from etcd_operator.controllers.cluster.state.prefix_owners import prefix_owners
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.proxies import is_login_open
-from etcd_operator.controllers.cluster.state.retained_volumes import offer_orphans
+from etcd_operator.controllers.cluster.state.retained_volumes import offer_volumes
 from etcd_operator.controllers.cluster.status.access_control import access_control_status, excess_access_problem
 from etcd_operator.controllers.cluster.status.available import available_condition
 from etcd_operator.controllers.cluster.status.degraded import degraded_condition
@@ -100,7 +100,7 @@ def build_cluster_status(state: ClusterState, outcome: Outcome, turn: Turn) -> E
         ready = replace(ready, message=sentences(ready.message, note))
     if (waiting := reports.first(ReportKind.WAITING)) and waiting.message not in ready.message:
         ready = replace(ready, message=sentences(ready.message, waiting.message))
-    if (offer := offer_orphans(observed)) and offer not in ready.message and not applied.bootstrapped:
+    if not members.confirmed and (offer := offer_volumes(observed, applied)) and offer not in ready.message:
         ready = replace(ready, message=sentences(ready.message, offer))
     if deletion and phase == "Ready":
         phase, ready = "Terminating", ConditionState("Ready", "False", deletion.reason, deletion.message)

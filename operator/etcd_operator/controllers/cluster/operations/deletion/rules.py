@@ -11,7 +11,7 @@ the EtcdCluster is gone. The *orphan marker* is a ConfigMap that only the EtcdCl
 leaves it without an owner. The operator never adopts it again, which preserves that evidence while the deletion waits.
 """
 
-from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step, SyncVolume, set_owners
+from etcd_operator.controllers.cluster.operations.common.steps import Apply, Delete, Plan, Step, set_owners
 from etcd_operator.controllers.cluster.resources.applied import owned_object, owner_reference
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.deletion import (
@@ -22,7 +22,6 @@ from etcd_operator.controllers.cluster.state.deletion import (
 )
 from etcd_operator.controllers.cluster.state.observation import Observation
 from etcd_operator.controllers.cluster.state.records.cluster import is_owned, record_objects
-from etcd_operator.controllers.cluster.state.retained_volumes import describe_pending_handover, volume_patches
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, Manifest
 from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.steps import update_metadata
@@ -93,20 +92,6 @@ def release_objects(state: ClusterState) -> Plan | None:
     return Plan.if_any(
         Delete.of(live, _UNUSED_REASON, is_silent=True) for live in (in_use, marker) if live and not live.is_terminating
     )
-
-
-def sync_persistent_volumes(state: ClusterState) -> Plan | None:
-    """Make the volumes outlive the namespace if `spec.storage.deletionPolicy` is Retain, and otherwise undo that."""
-    observed = state.observed
-    if describe_pending_handover(observed, state.applied):
-        return None  # An imported claim can have an older record than its volume.
-    steps = []
-    for name, patch in volume_patches(observed.cluster, observed.objects, observed.volumes).items():
-        volume = observed.volumes.by_name[name]
-        version = volume.metadata["resourceVersion"]
-        reason = f"Applying spec.storage.deletionPolicy to PersistentVolume {name}."
-        steps.append(SyncVolume(kind=volume.kind, name=name, resource_version=version, body=patch, reason=reason))
-    return Plan.if_any(steps)
 
 
 def is_orphaned(observed: Observation) -> bool:

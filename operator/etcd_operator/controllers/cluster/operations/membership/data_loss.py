@@ -12,7 +12,7 @@ The operator detects an emptied volume from the exit that the bootstrap guard ca
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.members import MemberState, Quorum
-from etcd_operator.core.kube.names import BOOTSTRAP_GUARD, DELETE_WITH_CLAIM
+from etcd_operator.core.kube.names import BOOTSTRAP_GUARD
 from etcd_operator.core.kube.views import annotations_of
 from etcd_operator.core.problem import sentences
 
@@ -116,7 +116,4 @@ def _advice_to_save_data(state: ClusterState, member: MemberState) -> str:
         return "Save the data with an EtcdBackup first. Then delete the pod and create an EtcdRestore."
     claim = state.observed.objects.claims[state.applied.names.claim(member.name)]
     volume = claim.volume_name
-    return (
-        f"To keep the data, first set persistentVolumeReclaimPolicy of PersistentVolume {volume} to Retain, and remove "
-        f"its annotation {DELETE_WITH_CLAIM}."
-    )
+    return f"To keep the data, first set persistentVolumeReclaimPolicy of PersistentVolume {volume} to Retain."
