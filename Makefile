@@ -1,6 +1,6 @@
 # Thin wrappers around the scripts in hack/.
 
-IMG ?= external-etcd-operator:0.2.0
+IMG ?= external-etcd-operator:0.3.0
 # An image for a registry must suit the cluster's nodes, and most are x86-64. A local image, as for kind, suits this host.
 PLATFORM ?= $(if $(findstring /,$(filter-out localhost%,$(IMG))),linux/amd64)
 CONTAINER_TOOL ?= docker

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -34,7 +34,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -51,7 +51,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -63,7 +63,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - coordination.k8s.io
@@ -121,7 +121,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - externaletcd.io
@@ -353,7 +353,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -372,7 +372,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -391,7 +391,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   replicas: 2
   selector:
@@ -420,7 +420,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: external-etcd-operator:0.2.0
+        image: external-etcd-operator:0.3.0
         imagePullPolicy: IfNotPresent
         env:
         - name: POD_NAME

@@ -19,7 +19,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -43,7 +43,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -60,7 +60,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 automountServiceAccountToken: false
 ---
 apiVersion: apiextensions.k8s.io/v1
@@ -11236,7 +11236,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - externaletcd.io
@@ -11488,7 +11488,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
 rules:
 - apiGroups:
@@ -11524,7 +11524,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
 rules:
 - apiGroups:
@@ -11554,7 +11554,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -11573,7 +11573,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 rules:
 - apiGroups:
   - coordination.k8s.io
@@ -11631,7 +11631,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -11650,7 +11650,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   replicas: 2
   selector:
@@ -11679,7 +11679,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: operator
-        image: external-etcd-operator:0.2.0
+        image: external-etcd-operator:0.3.0
         imagePullPolicy: IfNotPresent
         env:
         - name: POD_NAME
@@ -11757,7 +11757,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -11827,7 +11827,7 @@ metadata:
     app.kubernetes.io/name: external-etcd-operator
     app.kubernetes.io/part-of: external-etcd-operator
     app.kubernetes.io/instance: external-etcd-operator
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
 spec:
   policyName: bindings.external-etcd-operator.external-etcd-operator
   validationActions:
