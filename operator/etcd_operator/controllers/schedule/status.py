@@ -17,7 +17,7 @@ from etcd_operator.controllers.schedule.plan.replay_check import last_test_resul
 from etcd_operator.controllers.schedule.plan.rules import locked_backups
 from etcd_operator.controllers.schedule.plan.runs import MAX_FAILED_RUNS, catch_up_deadline, next_run_time, too_old_at
 from etcd_operator.controllers.schedule.plan.store_check import store_check_record
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, without
 from etcd_operator.controllers.schedule.state.recording import outdated_base, recovery_windows
 from etcd_operator.core.backup.etcd_access import describe_missing
 from etcd_operator.core.backup.reasons import ScheduleReason
@@ -173,7 +173,7 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
         message = f"EtcdBackup {last.name} is not fully verified. {last.message}"
         return Problem(reason=ScheduleReason.RESTORE_NOT_TESTED, message=message)
     undeletable = (backup for backup in observed.backups if backup.deletion_blocked)
-    if blocked := next((backup for backup in undeletable if backup not in observed.misconfigured_backups), None):
+    if blocked := next(iter(without(undeletable, observed.misconfigured_backups)), None):
         message = f"EtcdBackup {blocked.name} is still terminating. {blocked.message}"
         return Problem(reason=ScheduleReason.DELETION_BLOCKED, message=message)
     if not observed.cluster.exists:

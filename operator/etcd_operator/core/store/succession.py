@@ -304,8 +304,9 @@ def _find_with_replaced_keys(series: Sequence[Contents]) -> set[str]:
         backup = series[index]
         if backup.started_at is None or not has_reliable_times:
             return True
-        in_period = checked[: bisect_right(times, backup.started_at + SUDDEN_PERIOD)]
-        return any(later and later.has_replaced_keys(backup) for later in (following[index], *in_period[-1:]))
+        end = bisect_right(times, backup.started_at + SUDDEN_PERIOD)
+        last_in_period = checked[end - 1] if end else None
+        return any(later and later.has_replaced_keys(backup) for later in (following[index], last_in_period))
 
     last_sudden = next(filter(is_sudden, reversed(replaced)), -1)
     return {series[index].name for index in replaced if index <= last_sudden}

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 from itertools import pairwise
 
 from etcd_operator.api.schedule import MAX_RECOVERY_WINDOWS
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, without
 from etcd_operator.controllers.schedule.state.recording import base_of, replayable_recording
 from etcd_operator.core.store.retention import Limits
 
@@ -17,9 +17,9 @@ def surplus_bases(observed: Observation, limits: Limits, expired: Collection[Bac
     """Return the extra bases that no window needs, and the oldest ones if the recording has very many gaps."""
     if not any(backup.is_extra for backup in observed.backups):
         return []
-    succession = observed.succession
-    kept = [backup for backup in observed.base_backups if backup not in expired and backup.confirmed]
-    bases = [backup for backup in kept if backup.name not in succession.deficient | succession.references]
+    exempt_names = observed.succession.deficient | observed.succession.references
+    kept = without(observed.base_backups, expired)
+    bases = [backup for backup in kept if backup.confirmed and backup.name not in exempt_names]
     last_revisions = {backup.timeline_id: backup.revision for backup in sorted(bases, key=lambda item: item.revision)}
     # The last backup of a version is the way back from an upgrade.
     last_names = {(backup.timeline_id, backup.etcd_version): backup.name for backup in bases}
@@ -30,7 +30,8 @@ def surplus_bases(observed: Observation, limits: Limits, expired: Collection[Bac
         and backup.name != last_names[backup.timeline_id, backup.etcd_version]
         and backup.revision < last_revisions[backup.timeline_id]
     ]
-    reachable = [backup for backup in _reachable_bases(observed, bases) if backup in extra]
+    reachable_names = {backup.name for backup in _reachable_bases(observed, bases)}
+    reachable = [backup for backup in extra if backup.name in reachable_names]
     has_period = (limits.window or limits).max_age_seconds is not None
     limit = max(limits.keep_last or 0, MAX_RECOVERY_WINDOWS if has_period else MIN_BASES_AFTER_GAPS)
     # One kind at a time, because the base from which another is reachable can be one of the oldest.

@@ -16,7 +16,7 @@ from etcd_operator.controllers.schedule.resources import (
     recorder_policy,
     recorder_policy_name,
 )
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, without
 from etcd_operator.controllers.schedule.state.recording import (
     current_span,
     is_recording_restorable,
@@ -164,8 +164,8 @@ def find_extra_base(observed: Observation) -> Run | None:
 
     The same applies before an upgrade, and once the user has corrected the settings that made the last backup fail.
     """
-    replaced = tuple(backup for backup in observed.misconfigured_backups if backup in observed.running_backups)
-    if any(not _is_of_earlier_data(observed, item) for item in observed.running_backups if item not in replaced):
+    replaced = tuple(backup for backup in observed.misconfigured_backups if backup.running and not backup.terminating)
+    if any(not _is_of_earlier_data(observed, item) for item in without(observed.running_backups, replaced)):
         return None
     if not _needs_base(observed):
         return None

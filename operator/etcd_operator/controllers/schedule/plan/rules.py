@@ -11,7 +11,7 @@ from etcd_operator.controllers.schedule.plan.extra_bases import surplus_bases
 from etcd_operator.controllers.schedule.plan.recorder import find_extra_base
 from etcd_operator.controllers.schedule.plan.replay_check import untested_bases
 from etcd_operator.controllers.schedule.plan.runs import Run, find_due_run, run_not_started
-from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation
+from etcd_operator.controllers.schedule.state.observation import BackupRecord, Observation, without
 from etcd_operator.controllers.schedule.state.recording import present_base
 from etcd_operator.core.backup.encryption import describe_invalid_recipient
 from etcd_operator.core.backup.reasons import ScheduleReason
@@ -133,7 +133,7 @@ def bases_to_release(observed: Observation, timetable: Timetable) -> list[Backup
 
 def release_segments(observed: Observation, record: BackupRecord, released: Sequence[BackupRecord]) -> Step:
     """Mark one of the `released` backups. It leaves `status.recoveryWindows` before a pod deletes its segments."""
-    bases = (item for item in observed.good_backups if not item.has_released_segments and item not in released)
+    bases = (item for item in without(observed.good_backups, released) if not item.has_released_segments)
     own = [item.revision for item in bases if (item.timeline_id, item.store) == (record.timeline_id, record.store)]
     return _release(record, min(own, default=record.revision))
 
@@ -149,9 +149,7 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
         return (Delete(kind="EtcdBackup", name=record.name, uid=record.uid),)
     if not observed.has_segments:
         return delete_backup(record)
-    remaining = [
-        item for item in observed.good_backups if item.timeline_id == record.timeline_id and item not in deleted
-    ]
+    remaining = [item for item in without(observed.good_backups, deleted) if item.timeline_id == record.timeline_id]
     remaining = [item for item in remaining if item.store == record.store] or remaining
     bases = [item for item in remaining if not item.has_released_segments]
     succession = observed.succession
@@ -159,7 +157,7 @@ def expire_backup(observed: Observation, record: BackupRecord, deleted: Sequence
     if record.is_extra and any(item.revision <= record.revision and item.name not in references for item in bases):
         return delete_backup(record)  # It expires before its time, which says nothing about earlier backups.
     outlived = outlived_references(bases, [record], succession)
-    first_needed = min((item.revision for item in bases if item not in outlived), default=None)
+    first_needed = min((item.revision for item in without(bases, outlived)), default=None)
     if first_needed is None:
         return delete_backup(record)
     releases = (_release(item, first_needed) for item in outlived)

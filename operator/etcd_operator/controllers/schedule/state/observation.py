@@ -1,7 +1,9 @@
 """The observed state of an EtcdBackupSchedule, which is the only input to its rules and status."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
+from functools import cached_property
 from typing import Literal
 from zlib import crc32
 
@@ -107,6 +109,12 @@ class BackupRecord(AgingBackup):
         return self.locked_until is not None and at < self.locked_until + MAX_CLOCK_SKEW
 
 
+def without(backups: Iterable[BackupRecord], excluded: Iterable[BackupRecord]) -> list[BackupRecord]:
+    """Return the backups that are not excluded, in linear time. A schedule can have tens of thousands."""
+    names = {backup.name for backup in excluded}
+    return [backup for backup in backups if backup.name not in names]
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecorderState:
     """What was read about the recorder of a schedule with `spec.continuous`.
@@ -133,7 +141,7 @@ class RecorderState:
     catalog: CatalogSummary | None = None
 
 
-@dataclass(frozen=True, kw_only=True, slots=True)
+@dataclass(frozen=True, kw_only=True)
 class Observation:
     """The objects that one reconcile read."""
 
@@ -184,7 +192,7 @@ class Observation:
         times = (self.schedule.status.last_schedule_time, *runs)
         return max((time for time in times if time is not None and time <= self.at), default=None)
 
-    @property
+    @cached_property
     def good_backups(self) -> tuple[BackupRecord, ...]:
         """The restorable backups, oldest first.
 
@@ -200,7 +208,7 @@ class Observation:
             max_revisions[backup.timeline_id] = max(backup.revision, max_revisions.get(backup.timeline_id, 0))
         return tuple(restorable)
 
-    @property
+    @cached_property
     def base_backups(self) -> tuple[BackupRecord, ...]:
         """The good backups that a replay can use: in the present store, and not from a later minor version."""
         store, version = store_identity(self.schedule.spec.store), version_number(self.cluster.version or "")[:2]
@@ -218,7 +226,7 @@ class Observation:
         """The ID of the cluster's present timeline, or "" if it is unknown."""
         return cluster_timeline_id(self.cluster)
 
-    @property
+    @cached_property
     def known_cluster(self) -> KnownCluster:
         key = f"{self.schedule.metadata.namespace}/{self.schedule.spec.cluster_ref.name}"
         entries = (entry for backup in self.backups if backup.completed for entry in backup.accepted)
@@ -238,7 +246,7 @@ class Observation:
         choices = acceptances(self.known_cluster.history)
         return [choice for choice in choices if not came_with(choice, fork_of.get(choice.timeline_id))]
 
-    @property
+    @cached_property
     def succession(self) -> Succession:
         """How the last good backup compares with the earlier ones that may have data, since the last acceptance."""
         backups = self._comparable_backups()
@@ -284,14 +292,14 @@ class Observation:
                 return max(restorable, key=lambda item: item.revision or 0, default=None)
         return None
 
-    @property
+    @cached_property
     def running_backups(self) -> tuple[BackupRecord, ...]:
         """Unfinished backups, except recreated ones: replacing those would delete an existing, complete backup."""
         return tuple(
             backup for backup in self.backups if backup.running and not backup.terminating and not backup.recreated
         )
 
-    @property
+    @cached_property
     def misconfigured_backups(self) -> tuple[BackupRecord, ...]:
         """Backups that have failed or are stuck, with settings that the schedule no longer has, as after a typo."""
         current = backup_settings_digest(self.schedule)
