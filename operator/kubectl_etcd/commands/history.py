@@ -95,14 +95,16 @@ def _print_summary_with_changes(
     """A snapshot file has no times, and so no summary."""
     summary = None if options.file else _read_activity(kubectl, options, task.selection, task.since)
     entries = _read_changes(kubectl, options, replace(task, since=summary.start) if summary else task, tracker)
-    lines = [
-        line_document(entry)
-        for entry in entries
-        if isinstance(entry, Change) and not (summary and entry.write.time and entry.write.time > summary.end)
-    ]
+    lines = [line_document(entry) for entry in entries if isinstance(entry, Change) and not _follows(entry, summary)]
     if summary is None:
         _describe_result(options, tracker)
     print(terminal.serialize({**(as_document(summary) if summary else {}), "changes": lines}, output))
+
+
+def _follows(change: Change, summary: Activity | None) -> bool:
+    """Whether the write was stored after the summary was read. A time in the future is from a wrong clock."""
+    time = change.write.time
+    return bool(summary and time and summary.end < time <= datetime.now(UTC) + _USUAL_LAG)
 
 
 def _read_changes(

@@ -358,13 +358,25 @@ async def test_latest_point_never_omits_a_more_recent_backup(lab: Lab, is_readab
     assert raised.value.code is ErrorCode.BACKUP_AMBIGUOUS
 
 
-async def test_clock_that_is_set_back_is_reported_and_stops_no_upload(lab: Lab) -> None:
+@pytest.mark.parametrize("jump_seconds", [-3600, 7200])
+async def test_clock_that_jumps_is_reported_and_leaves_no_wrong_time(lab: Lab, jump_seconds: int) -> None:
     offset_seconds = 0
     async with lab.recording(clock=lambda: datetime.now(UTC).timestamp() + offset_seconds) as running:
-        offset_seconds = -3600
-        await lab.wait_until_stored(await lab.put(b"key"))
+        await lab.back_up()
+        offset_seconds = jump_seconds
+        await asyncio.sleep(1.1)
+        await lab.wait_until_stored(await lab.put(b"during the jump"))
         assert "clock" in running.report().problem
-        assert running.report().lag_seconds > 3000
+        assert running.report().idle is None
+        offset_seconds = 0
+        await asyncio.sleep(1.1)
+        expected = await lab.put(b"after the jump")
+        await asyncio.sleep(0.5)
+        target = Target(time=datetime.now(UTC))
+        await asyncio.sleep(1.5)
+        await lab.wait_until_stored(await lab.put(b"after the target"))
+        assert not running.report().problem
+    assert await lab.restore_to(target) == await lab.contents(expected)
 
 
 async def test_base_with_writes_after_the_target_is_refused(lab: Lab) -> None:

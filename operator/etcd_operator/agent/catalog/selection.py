@@ -10,7 +10,7 @@ from pydantic import TypeAdapter
 
 from etcd_operator.agent.catalog.deletion import find_deletion
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.replay.locating import locate
+from etcd_operator.agent.replay.locating import check_clocks, locate
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.encryption import identities_for
@@ -62,6 +62,8 @@ async def _locate(point: Point, query: Query, listing: SegmentListing) -> Point:
         return point
     base = replace(point.base, revision=point.rewind, latest_revision=point.rewind) if point.rewind else point.base
     revision, time = await locate(listing, base, time=query.target.time, revision=point.revision)
+    if query.target.time:
+        await check_clocks(listing, point.base, query.target.time, start=base.revision)
     time = time or point.time
     return replace(point, revision=revision, time=time if query.target.time else max(point.time, time))
 

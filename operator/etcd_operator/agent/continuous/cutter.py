@@ -16,6 +16,7 @@ from typing import Final
 from etcd_operator.agent.replay.codec import Record, SegmentEncoder
 from etcd_operator.clients.etcd.history import WatchedRevision
 from etcd_operator.core.etcd.fingerprint import can_be_same_revision, has_checksum
+from etcd_operator.core.store.clocks import MAX_SEGMENT_MS
 from etcd_operator.core.store.continuous import IDLE_SEGMENT_SECONDS
 from etcd_operator.core.store.segments import TAG_CHARS, Segment, Span
 
@@ -28,7 +29,7 @@ _KEY_ID_CHARS: Final = 4
 
 
 class Cutter:
-    """Builds consecutive segments. All times are Unix milliseconds, and must not decrease.
+    """Builds consecutive segments. All times are Unix milliseconds, and may decrease only after `forget_time`.
 
     Args:
         last_revision: The revision that precedes the first segment.
@@ -122,6 +123,17 @@ class Cutter:
             self.flush(now_ms)
         if not self.has_unsaved_revisions:
             self._clean_ms = now_ms
+
+    def cover_idle_pause(self, now_ms: int) -> None:
+        """Before a confirmation, divide a long pause without writes. Readers distrust the times of a long segment."""
+        while self.last_revision == self._confirmed_revision and 0 < self._since_ms < now_ms - MAX_SEGMENT_MS:
+            self._confirmed_ms = max(self._confirmed_ms, self._since_ms + IDLE_SEGMENT_SECONDS * 1000)
+            self.flush(self._confirmed_ms)
+
+    def forget_time(self, now_ms: int) -> None:
+        """Finish the segment. No segment covers the time until the next confirmation."""
+        self.flush(now_ms)
+        self._since_ms = self._confirmed_ms = self._clean_ms = self._last_cut_ms = 0
 
     def flush(self, now_ms: int) -> None:
         """Finish the segment, which covers the time until the last confirmation."""

@@ -23,6 +23,7 @@ from etcd_operator.agent.common.credentials import read_endpoint
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import serve_reports
 from etcd_operator.agent.continuous.buffer import SegmentBuffer
+from etcd_operator.agent.continuous.clock import SteadyClock
 from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, Cutter
 from etcd_operator.agent.continuous.pack_uploads import PackUploads
 from etcd_operator.agent.replay.codec import Record
@@ -85,7 +86,7 @@ SHUTDOWN_SECONDS: Final = 8.0
 #: The disk then has this long to take the rest, for the pod's next container.
 _LAST_SPILL_SECONDS: Final = 1.0
 _CLOCK_PROBLEM: Final = (
-    "The clock of the recorder's node was set back. Until it has caught up, new writes can be restored only by"
+    "The clock of the recorder's node has jumped. For up to five minutes, new writes can be restored only by"
     " revision. Check the node's time synchronization."
 )
 
@@ -109,6 +110,7 @@ class Recorder:
         connect: Opens the store, or raises `StoreError`. It is called again after each error of the store.
         clock: Returns the Unix time in seconds.
         buffer: By default, it uses only memory.
+        monotonic: Returns the seconds of a clock that never jumps.
     """
 
     def __init__(
@@ -117,19 +119,20 @@ class Recorder:
         connect: Callable[[], BackupStore],
         clock: Callable[[], float] = time.time,
         buffer: SegmentBuffer | None = None,
+        monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
         self._task = task
         self._addresses = deque((task.address, *task.other_addresses))
         self._connect = connect
         self._store = connect()
-        self._clock = clock
-        self._latest_ms = 0
-        self._started_ms = self._now_ms()
+        self._monotonic = monotonic
+        self._clock = SteadyClock(clock, monotonic)
+        self._started_at = self._monotonic()
         self._recording: Recording | None = None
         self._cluster_key = f"{task.namespace}/{task.cluster}"
         self._survey = Survey(task.schedule, self._cluster_key)
         self._listing: Listing | None = None
-        self._listed_ms = 0
+        self._listed_at = 0.0
         self._listings_to_skip = 0
         self._marker_listings_to_skip = 0
         self._marker_budget_names = _MIN_LISTING_BUDGET_NAMES
@@ -147,19 +150,20 @@ class Recorder:
         self._auth_version: str | None = None
         self._etcd_problem = ""
         self._store_problem = ""
-        self._upload_started_ms = 0
+        self._upload_started_at = 0.0
 
     def report(self) -> RecorderReport:
         idle = self._cutter.idle_span if self._cutter else None
         if self._pending:
             idle = self._pending[0].preceding_idle
         complete_ms = idle.until_ms if idle else 0
-        age_seconds = (self._now_ms() - self._listed_ms + self._setback_ms()) / 1000
+        now = self._monotonic()
+        lag_seconds = max(self._now_ms() - complete_ms, 0) / 1000 if complete_ms else now - self._started_at
         return RecorderReport(
             recording=_newest(self._recording) if self._recording is not None else None,
-            listing=replace(self._listing, age_seconds=age_seconds) if self._listing else None,
+            listing=replace(self._listing, age_seconds=now - self._listed_at) if self._listing else None,
             idle=idle if complete_ms else None,
-            lag_seconds=(self._now_ms() - (complete_ms or self._started_ms) + self._setback_ms()) / 1000,
+            lag_seconds=lag_seconds,
             problem=self._describe_problem(),
             diverged_timeline=self._diverged_timeline,
             auth_version=self._auth_version,
@@ -174,7 +178,7 @@ class Recorder:
         return sentences(cause[: MAX_CAUSE_CHARACTERS - len(self._buffer.problem) - len(". ")], self._buffer.problem)
 
     def _describe_slow_upload(self) -> str:
-        is_slow = self._upload_started_ms and self._now_ms() - self._upload_started_ms > SLOW_UPLOAD_SECONDS * 1000
+        is_slow = self._upload_started_at and self._monotonic() - self._upload_started_at > SLOW_UPLOAD_SECONDS
         return "The store has not accepted the last segment yet. Check its endpoint and its load." if is_slow else ""
 
     async def run(self) -> None:
@@ -212,13 +216,7 @@ class Recorder:
             await self._list_segments()
 
     def _now_ms(self) -> int:
-        """Return a time that never decreases, even if the node's clock is set back."""
-        self._latest_ms = max(self._latest_ms, int(self._clock() * 1000))
-        return self._latest_ms
-
-    def _setback_ms(self) -> int:
-        """Return how far the node's clock is behind an earlier reading."""
-        return max(self._latest_ms - int(self._clock() * 1000), 0)
+        return self._clock.now_ms()
 
     # --- etcd
 
@@ -399,11 +397,13 @@ class Recorder:
                         await has_advanced.wait()
                 except TimeoutError:
                     raise EtcdError(ErrorKind.TIMEOUT, "the watch receives no events") from None
-            if self._setback_ms() > MAX_DELAY_MS:
+            if self._clock.has_jumped:
                 self._note_etcd_problem(_CLOCK_PROBLEM)
-                cutter.flush(self._now_ms())
+                cutter.forget_time(self._now_ms())
+                self._clock.adopt_lasting_jump()
                 await asyncio.sleep(self._task.interval_seconds)
             elif self._now_ms() - asked_ms <= MAX_DELAY_MS:
+                cutter.cover_idle_pause(self._now_ms())
                 cutter.confirm(self._now_ms())
                 self._note_etcd_problem("")
                 await asyncio.sleep(CONFIRM_SECONDS)
@@ -468,11 +468,11 @@ class Recorder:
             self._unstored_history = [other for other in self._unstored_history if other != marker]
 
     async def _put(self, file: str, content: bytes) -> None:
-        self._upload_started_ms = self._now_ms()
+        self._upload_started_at = self._monotonic()
         # An upload that seemed to fail may have succeeded. Repeating it writes the same content.
         with contextlib.suppress(ObjectLockedError):
             await self._store.put(stored_name(self._task.schedule, file), content)
-        self._upload_started_ms = 0
+        self._upload_started_at = 0.0
         self._store_problem = ""
 
     async def _list_forever(self) -> None:
@@ -493,7 +493,7 @@ class Recorder:
 
     async def _list_backups(self) -> None:
         """Update the listing. After an error, keep the stale listing and continue to record."""
-        started_ms, schedule = self._now_ms(), self._task.schedule
+        started_at, schedule = self._monotonic(), self._task.schedule
         try:
             files = await self._store.list()
             catalog = await self._survey.read(self._store, files, self._recording)
@@ -503,7 +503,7 @@ class Recorder:
             return
         present = tuple(sorted(present_backups(files)))
         self._listing = Listing(present=present if len(present) <= MAX_REPORTED else None, catalog=summary)
-        self._listed_ms = started_ms
+        self._listed_at = started_at
 
     async def _list_segments(self) -> None:
         self._recent_spans.clear()

@@ -23,7 +23,7 @@ from etcd_operator.agent.replay.base_history import read_arrivals, read_lead_in
 from etcd_operator.agent.replay.codec import Record
 from etcd_operator.agent.replay.fetch import check_node_space, fetch_into
 from etcd_operator.agent.replay.keys import advance_keys, open_keys, read_anchor
-from etcd_operator.agent.replay.locating import count_keys
+from etcd_operator.agent.replay.locating import check_clocks, count_keys
 from etcd_operator.agent.replay.merging import MergeTarget
 from etcd_operator.agent.replay.pack_index import DELETED
 from etcd_operator.agent.replay.reader import Anchor, Batch, SegmentReader, Visitor
@@ -66,13 +66,11 @@ from etcd_operator.core.snapshot.database import CurrentKeys, check_not_compacte
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.store.listing import Catalog, timeline_of_backup
 from etcd_operator.core.store.segments import Span, from_milliseconds, to_milliseconds
-from etcd_operator.core.store.selection import Point, is_in_next_segment, select
+from etcd_operator.core.store.selection import SEGMENT_WAIT, Point, is_in_next_segment, select
 from etcd_operator.core.store.windows import Target, UntimedPeriod, find_rewind
 
 _BLOCK_BYTES: Final = 2**20
 _PROGRESS_INTERVAL_SECONDS: Final = 1.0
-#: A recorder stores a segment every ten seconds, and an API server renews its Lease as often.
-_SEGMENT_WAIT: Final = timedelta(seconds=30)
 _DEFAULT_PERIOD: Final = timedelta(hours=1)
 #: An object that is deleted during the period can have been marked for deletion this much earlier.
 _DELETION_LOOKBACK: Final = timedelta(minutes=10)
@@ -231,9 +229,10 @@ class _Reader:
         query, time = self.task.query, self.task.query.target.time
         while True:
             catalog, now = query.part_of(self.catalog), datetime.now(UTC)
+            is_active = now - SEGMENT_WAIT < catalog.recorded_until
             if time and time <= now and is_in_next_segment(time, catalog, now):
                 await wait_for_next_segment()
-            elif self.task.until == Target() and now - _SEGMENT_WAIT < catalog.recorded_until < started:
+            elif self.task.until == Target() and is_active and is_in_next_segment(started, catalog, now):
                 await asyncio.sleep(1)
             else:
                 return
@@ -349,13 +348,14 @@ class _Reader:
     async def _split_period(self) -> tuple[datetime, list[Point]]:
         """Return the start of the period, and its parts."""
         end = find_last_point(self.catalog, self.task.query) or await self._find_point()
-        since = self.task.since or end.time - _DEFAULT_PERIOD
+        since = self.task.since or min(end.time, datetime.now(UTC).replace(microsecond=0)) - _DEFAULT_PERIOD
         if end.time < since:
             message = f"The period would end at {timestamp(end.time)}, before it starts. Pass an earlier --since."
             raise AgentError(ErrorCode.INVALID_ARGUMENT, message)
         parts = split_period(self.catalog, self.task.query, since, end)
         if message := describe_unreadable_part(self.task.query.part_of(self.catalog), since, parts):
             raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message)
+        await check_clocks(self.listing, parts[0].base, since, start=parts[0].base.revision)
         return since, [*parts[:-1], await self._with_later_key_change(parts[-1])]
 
     async def _with_later_key_change(self, end: Point) -> Point:

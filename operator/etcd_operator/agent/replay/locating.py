@@ -11,6 +11,7 @@ from etcd_operator.agent.store.segments import SegmentListing, UnusableSegmentEr
 from etcd_operator.core.etcd.fingerprint import key_count_of
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.store.clocks import describe_doubt, needs_segments
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.segments import (
     MAX_INTERRUPTION_MS,
@@ -20,6 +21,7 @@ from etcd_operator.core.store.segments import (
     timeline_of,
     to_milliseconds,
 )
+from etcd_operator.core.store.selection import REVISION_ADVICE
 
 
 async def locate(
@@ -45,6 +47,16 @@ async def locate(
         assert revision is not None, "the caller must specify a time or a revision"
         return revision, await _find_arrival(reader, base, revision, reach)
     return await _find_revision(reader, base, time, reach)
+
+
+async def check_clocks(listing: SegmentListing, backup: BackupManifest, time: datetime, *, start: int) -> None:
+    """Raise `AgentError` if a wrong clock could mislead a search for the time that begins at the revision `start`."""
+    reader = await SegmentReader.open(listing, timeline_of(backup.namespace, backup.timeline_id), start)
+    time_ms, ends_ms = to_milliseconds(time), {span.until_ms for span in reader.spans}
+    entries = await reader.unpack(lambda span: needs_segments(span, backup, time_ms, ends_ms))
+    if doubt := describe_doubt([entry.span for entry in entries], backup, time_ms):
+        message = f"Cannot tell which revision etcd had at {timestamp(time)}. {doubt} {REVISION_ADVICE}"
+        raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False)
 
 
 async def count_keys(listing: SegmentListing, timeline: str, revision: int) -> int | None:

@@ -10,7 +10,7 @@ from etcd_operator.core.kube.timestamps import parse_timestamp, timestamp
 from etcd_operator.core.problem import sentences
 from etcd_operator.core.store.listing import Catalog, StoredBackup, timeline_of_backup
 from etcd_operator.core.store.metadata import BackupManifest
-from etcd_operator.core.store.segments import from_milliseconds
+from etcd_operator.core.store.segments import find_step_back, from_milliseconds
 from etcd_operator.core.store.selection import Point, Query, describe_unrecognized, point_at
 from etcd_operator.core.store.timelines import Timeline, Timelines
 from etcd_operator.core.store.windows import Base, Target, UntimedPeriod, describe_revisions, find_untimed_periods
@@ -75,7 +75,9 @@ def split_period(catalog: Catalog, query: Query, since: datetime, end: Point) ->
     if end.branch is None and end.revision is not None:
         parts[-1] = replace(end, base=parts[-1].base)
     in_gaps = describe_unrecognized(catalog.unrecognized_files) if len(parts) > 1 else ""
-    return [*parts[:-1], replace(parts[-1], note=sentences(end.note, in_gaps))]
+    spans = catalog.recording.of_timeline(timeline_of_backup(end.base))
+    step = find_step_back(span for span in spans if span.last_revision >= parts[0].base.revision)
+    return [*parts[:-1], replace(parts[-1], note=sentences(end.note, in_gaps, str(step or "")))]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

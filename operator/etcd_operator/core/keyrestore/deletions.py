@@ -114,7 +114,9 @@ class DeletionSearch:
         def may_begin_earlier(key: bytes) -> bool:
             deletion = self._deletions[key]
             if deletion.marked_at:
-                return time is None or time > deletion.marked_at - _CLOCK_TOLERANCE
+                earliest = deletion.marked_at - _CLOCK_TOLERANCE
+                is_clock_behind = deletion.time < earliest
+                return time is None or time > earliest or is_clock_behind
             return self._has_contents(key) or base_revision is None or base_revision >= deletion.revision
 
         unfinished = (key for key, deletion in self._deletions.items() if not deletion.is_complete)

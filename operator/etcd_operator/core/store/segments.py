@@ -2,15 +2,20 @@
 
 import math
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from typing import Final, Self
+
+from etcd_operator.core.kube.timestamps import timestamp
 
 CHECKSUM_CHARS: Final = 32
 TAG_CHARS: Final = 12
 #: If no revision is missing, a window continues across an interruption of this length, such as a member's restart.
 MAX_INTERRUPTION_MS: Final = 30_000
+#: The times of two recorders may contradict each other by this much, through delays and ordinary clock skew.
+MAX_SKEW_MS: Final = 10_000
 #: A recording lists this many unrecognized files.
 MAX_UNRECOGNIZED_FILES: Final = 100
 _FOLDER_SUFFIX: Final = ".segments"
@@ -318,15 +323,45 @@ class Recording:
         return [span for span in self.invalid if span.timeline == timeline and span.last_revision > revision]
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class StepBack:
+    """The writes after `revision` have earlier times than that revision. Times after `since_ms` are unreliable."""
+
+    revision: int
+    since_ms: int
+
+    def __str__(self) -> str:
+        time = timestamp(from_milliseconds(self.since_ms))
+        return f"The recorder's clock went back to {time} after revision {self.revision}, so some times are wrong."
+
+
+def find_step_back(spans: Iterable[Span]) -> StepBack | None:
+    """Return the step that goes back furthest among the spans of one timeline, or None if their times agree."""
+    timed = [span for span in spans if span.is_timed]
+    points = [(span.first_revision - 1, span.since_ms, span.since_ms) for span in timed]
+    # A span without a duration has writes that followed a pause of any length.
+    points += [(span.last_revision, span.until_ms, span.since_ms) for span in timed if span.since_ms < span.until_ms]
+    steps, latest_ms, latest_revision = [], 0, 0
+    for revision, time_ms, since_ms in sorted(points):
+        if time_ms < latest_ms - MAX_SKEW_MS:
+            steps.append(StepBack(revision=latest_revision, since_ms=since_ms))
+        if time_ms >= latest_ms:
+            latest_ms, latest_revision = time_ms, revision
+    return min(steps, key=lambda step: step.since_ms, default=None)
+
+
 def _position(span: Span) -> tuple[str, int, int]:
     return span.timeline, span.first_revision, span.since_ms
 
 
 def _join(spans: Iterable[Span]) -> list[Span]:
-    """Join sorted spans that touch or overlap both in their revisions and in their times."""
+    """Join sorted spans that touch or overlap both in their revisions and in their times.
+
+    The span after a step back stays apart from both neighbors, so that the result still shows the step.
+    """
     joined: list[Span] = []
     for span in spans:
-        if joined and _continues(joined[-1], span):
+        if joined and _continues(joined[-1], span) and not _has_step_back([*joined[-2:], span]):
             joined[-1] = replace(
                 joined[-1],
                 last_revision=max(joined[-1].last_revision, span.last_revision),
@@ -337,6 +372,11 @@ def _join(spans: Iterable[Span]) -> list[Span]:
         else:
             joined.append(span)
     return joined
+
+
+def _has_step_back(spans: Sequence[Span]) -> bool:
+    has_overlap = any(later.since_ms < earlier.until_ms - MAX_SKEW_MS for earlier, later in pairwise(spans))
+    return has_overlap and find_step_back(spans) is not None
 
 
 def _last_tag(spans: Iterable[Span]) -> str:

@@ -21,7 +21,7 @@ from etcd_operator.core.store.listing import Catalog, StoredBackup, timeline_of_
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.restore_history import site_ids
 from etcd_operator.core.store.scheduled_names import parse_schedule_name
-from etcd_operator.core.store.segments import from_milliseconds, to_milliseconds
+from etcd_operator.core.store.segments import MAX_SKEW_MS, find_step_back, from_milliseconds, to_milliseconds
 from etcd_operator.core.store.succession import Contents, Loss, compare_backups, find_rolled_back, restorable_series
 from etcd_operator.core.store.timelines import Ancestor, KnownCluster, Timeline, Timelines, has_recorded_writes
 from etcd_operator.core.store.windows import (
@@ -40,12 +40,15 @@ MAX_CANDIDATES = 3
 MANIFEST_WAIT = timedelta(minutes=5)
 #: A target time can be more recent than the last segment. The next one is due within this period.
 NEXT_SEGMENT_TIMEOUT = timedelta(seconds=IDLE_SEGMENT_SECONDS + 30)
+#: A recorder stores a segment every ten seconds, and an API server renews its Lease as often.
+SEGMENT_WAIT = timedelta(seconds=30)
 #: A timeline that is still recorded this long after a safety snapshot has most likely not been replaced.
 CANCELED_RESTORE_AGE = timedelta(minutes=30)
 #: The names of the segments do not show which of them has a deletion, so a held backup is offered without a replay.
 LATER_WRITES_ADVICE = "To also get the writes after a backup, choose a time just before the loss."
 #: What the agent prints while `may_be_recorded_soon` is true.
 WAITING_FOR_SEGMENT = "Waiting for the recorder to store the requested time."
+REVISION_ADVICE = "Use a revision instead of a time. To list them, run `kubectl etcd history` with an earlier --since."
 _PREFIX_ADVICE = "Check its prefix or path, or use another source."
 
 
@@ -177,6 +180,8 @@ def may_be_recorded_soon(refusal: Failed, query: Query, catalog: Catalog, now: d
 def is_in_next_segment(time: datetime, catalog: Catalog, now: datetime) -> bool:
     """Whether the time follows the last segment, and another one is due."""
     end = catalog.recorded_until
+    if end > now + timedelta(milliseconds=MAX_SKEW_MS):  # A wrong clock hides whether the time is stored.
+        return now < time + SEGMENT_WAIT
     return end.replace(microsecond=0) < time and now < end + NEXT_SEGMENT_TIMEOUT
 
 
@@ -319,6 +324,14 @@ def _describe_pending_base(catalog: Catalog, bases: Sequence[BackupManifest], re
     return "The next base backup may have it. To take one now, run `kubectl etcd backup`." if is_in_last_gap else ""
 
 
+def _describe_step_back(catalog: Catalog, bases: Sequence[BackupManifest], time: datetime | None) -> str:
+    for timeline in sorted(set(map(timeline_of_backup, bases)), reverse=True):
+        step = find_step_back(catalog.recording.of_timeline(timeline))
+        if step and time and to_milliseconds(time) >= step.since_ms:
+            return f"{step} {REVISION_ADVICE}"
+    return ""
+
+
 def _describe_untimed(catalog: Catalog, bases: Sequence[BackupManifest], time: datetime | None) -> str:
     periods = describe_untimed_periods(bases, catalog.recording)
     return next((text for period, text in periods if time and period.start <= time <= period.end), "")
@@ -342,7 +355,7 @@ def _refuse_unreachable(catalog: Catalog, bases: Sequence[BackupManifest], query
         ErrorCode.POINT_NOT_RESTORABLE,
         cause,
         describe_nearest(query.target, bases, catalog.recording),
-        _describe_untimed(catalog, bases, query.target.time),
+        _describe_step_back(catalog, bases, query.target.time) or _describe_untimed(catalog, bases, query.target.time),
         _describe_pending_base(catalog, bases, query.target.revision),
         _describe_last_backup(catalog, query),
         describe_unrecognized(catalog.unrecognized_files),
@@ -437,6 +450,8 @@ def point_at(catalog: Catalog, base: BackupManifest, revision: int, branch: Bran
     """Return the point at a revision, with the latest time that the names of the segments prove for it."""
     timeline = branch.timeline if branch else timeline_of_backup(base)
     spans = catalog.recording.of_timeline(timeline)
+    if step := find_step_back(spans):
+        spans = [span for span in spans if span.last_revision > step.revision or span.until_ms <= step.since_ms]
     ends = (from_milliseconds(span.until_ms) for span in spans if span.last_revision <= revision)
     time = max((parse_timestamp(base.started_at), *ends))
     return Point(base=base, revision=revision, time=time, branch=branch)

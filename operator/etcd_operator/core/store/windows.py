@@ -12,6 +12,7 @@ from etcd_operator.core.store.segments import (
     MAX_INTERRUPTION_MS,
     Recording,
     Span,
+    find_step_back,
     from_milliseconds,
     timeline_of,
     to_milliseconds,
@@ -124,6 +125,8 @@ def _windows_of_base(base: Base, recording: Recording) -> Iterator[Window]:
         for span in recording.of_timeline(base.timeline)
         if span.is_timed and span.first_revision <= reach + 1 and base.latest_revision <= span.last_revision
     ]
+    if step := find_step_back(spans):
+        invalid_times.append(step.since_ms)
     for since_ms, until_ms in _join_periods(spans):
         start = max(base.usable_from, _round_up(from_milliseconds(since_ms)))
         end = from_milliseconds(min((until_ms, *invalid_times))).replace(microsecond=0)

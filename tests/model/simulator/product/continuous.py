@@ -11,6 +11,7 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
+from etcd_operator.agent.continuous.cutter import Cutter
 from etcd_operator.agent.continuous.recorder import LIST_SECONDS, Recorder
 from etcd_operator.agent.replay.codec import Record
 from etcd_operator.agent.store.errors import StoreError
@@ -49,8 +50,8 @@ class SteppedRecorder(Recorder):
 
     async def step(self, data: Data | None, oldest_revision: int) -> None:
         """Receive the committed entries of the member that the Service leads to, if any, and store the segments."""
-        if self._recording is None or self._clock() - self.listed_at >= LIST_SECONDS:
-            self.listed_at = self._clock()
+        if self._recording is None or self._monotonic() - self.listed_at >= LIST_SECONDS:
+            self.listed_at = self._monotonic()
             await self._list_store()
         if self._recording is None:
             return
@@ -73,7 +74,7 @@ class SteppedRecorder(Recorder):
     def _receive(self, data: Data, oldest_revision: int) -> None:
         cutter = self._cutter_for(data.cluster_id, oldest_revision, data.revision)
         if self.was_connected and data.revision_offset <= cutter.last_revision < data.revision:
-            cutter.confirm(self._now_ms())  # The real recorder has confirmed every second since the last step.
+            self._confirm(cutter)  # The real recorder has confirmed every second since the last step.
         elif cutter.last_revision < oldest_revision:
             cutter = self._skip_to(data.revision, "they are compacted")
         owners = OwnerRoles(data.revision, data.applied.users.owner_roles)
@@ -88,6 +89,10 @@ class SteppedRecorder(Recorder):
             )
             self._check_continuity(cutter, change)
             cutter.add(Record(change=change, arrived_ms=self._now_ms(), lease_ttls={}, owners=owners))
+        self._confirm(cutter)
+
+    def _confirm(self, cutter: Cutter) -> None:
+        cutter.cover_idle_pause(self._now_ms())
         cutter.confirm(self._now_ms())
 
     async def _pause_after(self, error: Exception) -> None:
@@ -124,7 +129,10 @@ class Recorders(HelperDeployments[SteppedRecorder]):
 
     def _start_recorder(self, container: Manifest) -> SteppedRecorder:
         task = TypeAdapter(RecorderTask).validate_json(variable(container, TASK_VARIABLE))
-        return SteppedRecorder(task, lambda: self._bucket, lambda: self._store.now.timestamp())
+        return SteppedRecorder(task, lambda: self._bucket, self._read_clock, monotonic=self._read_clock)
+
+    def _read_clock(self) -> float:
+        return self._store.now.timestamp()
 
     def _oldest_revision(self, data: Data) -> int:
         restored_entries = len(self._kubernetes.etcd.restored.get(data.cluster_id, ())) if data.compacted else 0

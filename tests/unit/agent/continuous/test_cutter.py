@@ -8,8 +8,9 @@ from etcd_operator.agent.continuous.cutter import MAX_DELAY_MS, MAX_SEGMENT_BYTE
 from etcd_operator.agent.replay.codec import Record, read_records
 from etcd_operator.clients.etcd.history import WatchedRevision
 from etcd_operator.core.etcd.fingerprint import fingerprint_of
+from etcd_operator.core.store.clocks import MAX_SEGMENT_MS
 from etcd_operator.core.store.continuous import IDLE_SEGMENT_SECONDS
-from etcd_operator.core.store.segments import Recording, Segment
+from etcd_operator.core.store.segments import Recording, Segment, find_step_back
 
 START_MS = 1_700_000_000_000
 
@@ -114,3 +115,37 @@ def test_last_revision_must_have_the_recorded_writes_unless_they_are_unknown(
         cutter = Cutter("ns.1", 2, interval_ms=10_000, recipients=(), emit=print, last_tag=tag)
     following = WatchedRevision(revision=3, events=b"", lease_ids=(), previous_fingerprint=fingerprint_of(puts, [], 5))
     assert cutter.is_next(following) is is_next
+
+
+@pytest.mark.parametrize("has_write", [False, True])
+def test_long_pause_is_covered_by_short_segments_only_if_it_has_no_write(has_write: bool) -> None:
+    history = History()
+    history.confirm()
+    history.now_ms += 3_600_000
+    if has_write:
+        history.write()
+        history.receive()
+    history.cutter.cover_idle_pause(history.now_ms)
+    history.confirm()
+    history.cutter.flush(history.now_ms)
+    assert all(segment.span.until_ms - segment.span.since_ms <= MAX_SEGMENT_MS for segment, _ in history.segments)
+    assert max(span.until_ms for span in history.recording.spans) == (START_MS if has_write else history.now_ms)
+
+
+@pytest.mark.parametrize("jump_ms", [-3_600_000, 3_600_000])
+def test_no_segment_covers_an_adopted_jump_of_the_clock(jump_ms: int) -> None:
+    history = History()
+    history.confirm()
+    history.cutter.forget_time(history.now_ms)
+    history.now_ms += jump_ms
+    for _ in range(11):
+        history.cutter.cover_idle_pause(history.now_ms)
+        history.confirm()
+        history.now_ms += 1000
+        history.write()
+    spans = history.recording.spans
+    assert {(span.since_ms - START_MS, span.until_ms - START_MS) for span in spans} == {
+        (0, 0),
+        (jump_ms, jump_ms + 10_000),
+    }
+    assert bool(find_step_back(spans)) == (jump_ms < 0)

@@ -89,6 +89,9 @@ class Scenario:
     def revision(self) -> int:
         return self.mixed.history.revision
 
+    def _read_clock(self) -> float:
+        return arrival_ms(self.revision) / 1000
+
     async def survives(self, work: Awaitable[None], crash_rate: float, steps: int) -> bool:
         self.store.steps_until_crash = self.source.randrange(steps) if self.source.random() < crash_rate else None
         try:
@@ -109,7 +112,7 @@ class Scenario:
             namespace="ns", schedule=SCHEDULE, address="", recipients=self.recipients, interval_seconds=interval_seconds
         )
         disk = SegmentBuffer(folder, self.source.choice((0, 3 * 4096, 2**20)))
-        self.recorders.append(SteppedRecorder(task, lambda: self.store, lambda: arrival_ms(self.revision) / 1000, disk))
+        self.recorders.append(SteppedRecorder(task, lambda: self.store, self._read_clock, disk, self._read_clock))
         await self.recorders[-1].start()
 
     async def record(self, seconds: int) -> None:

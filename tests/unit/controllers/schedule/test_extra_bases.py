@@ -173,3 +173,22 @@ def test_extra_base_that_no_window_needs_releases_no_segments() -> None:
     patches = [step for step in expire_backup(observed, record, [record]) if isinstance(step, MergePatch)]
     assert [step.name for step in patches] == [record.name]
     assert PRUNE_SEGMENTS not in str(patches[0].body)
+
+
+@pytest.mark.parametrize(("base_revision", "is_needed"), [(150, True), (205, False)])
+def test_base_is_taken_after_the_clock_of_the_recorder_went_back(base_revision: int, is_needed: bool) -> None:
+    observed = recording_until(210, make_backup(NOW - timedelta(minutes=10), revision=base_revision))
+    (span,) = observed.recorder.recording.spans
+    ahead = replace(span, last_revision=200, until_ms=to_milliseconds(NOW + DAY))
+    corrected = replace(span, first_revision=201, since_ms=to_milliseconds(NOW - timedelta(minutes=20)))
+    recording = Recording().with_spans([ahead, corrected])
+    observed = replace(observed, recorder=replace(observed.recorder, recording=recording))
+    assert bool(find_extra_base(observed)) == is_needed
+    assert [window.end for window in recovery_windows(observed)] == ([] if is_needed else [None])
+
+
+@pytest.mark.parametrize(("seconds", "is_reported"), [(-7200, True), (-30, False), (30, False), (7200, True)])
+def test_recorder_whose_clock_differs_from_the_operator_is_reported(seconds: int, is_reported: bool) -> None:
+    observed = recording_until(210, make_backup(NOW - timedelta(hours=3), revision=150))
+    problem = find_recording_problem(replace(observed, at=NOW - timedelta(seconds=seconds)))
+    assert (problem is not None and f"differs from the operator's by {seconds:+} s" in problem.message) == is_reported

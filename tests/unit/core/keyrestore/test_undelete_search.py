@@ -59,6 +59,10 @@ def test_search_ends_at_a_backup_unless_the_object_is_known_to_have_been_termina
     assert stuck.needs_earlier_writes(None, 80)
 
 
+def test_search_continues_if_the_clock_of_the_recorder_is_behind_that_of_the_api_server() -> None:
+    assert search((8, SHOP, TERMINATING), (9, SHOP, None)).needs_earlier_writes(at(7), base_revision=None)
+
+
 def test_objects_must_be_from_one_accident() -> None:
     job, objects = "/registry/jobs/shop/x", ("ns/shop", "job/x")
     assert start(search((20, SHOP, TERMINATING), (60, job, None), (90, SHOP, None), objects=objects)) == 20

@@ -21,6 +21,7 @@ from etcd_operator.controllers.schedule.state.recording import (
     current_span,
     is_recording_restorable,
     outdated_base,
+    precedes_step_back,
     reaches,
     recovery_windows,
     seconds_until_late,
@@ -37,6 +38,7 @@ from etcd_operator.core.kube.pod_setup import describe_setup, setup_time
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS, Problem, sentences
 from etcd_operator.core.steps import Apply, ApplyPolicy, Delete, MergePatch, Step
+from etcd_operator.core.store.clocks import MAX_NODE_SKEW_MS
 from etcd_operator.core.store.restore_history import (
     cluster_id_entries,
     forks,
@@ -44,7 +46,7 @@ from etcd_operator.core.store.restore_history import (
     request_entries,
     with_site,
 )
-from etcd_operator.core.store.segments import Span, timeline_id_in
+from etcd_operator.core.store.segments import Span, timeline_id_in, to_milliseconds
 
 #: At 8,000 to 30,000 revisions per second, a replay of this many takes up to two minutes.
 MAX_REPLAY_REVISIONS = 1_000_000
@@ -300,7 +302,8 @@ def _is_sufficient(observed: Observation, backup: BackupRecord, span: Span) -> b
     # Retention and `latest` notice lost data by comparing backups. The data of a new cluster must soon be in one.
     is_recent = span.last_revision < min(MAX_REVISION_GROWTH * backup.revision, backup.revision + MAX_REPLAY_REVISIONS)
     has_present_keys = set(backup.recipients) == set(observed.schedule.spec.recipients)
-    return is_recent and has_present_keys and reaches(observed, backup, span)
+    is_usable = is_recent and has_present_keys and reaches(observed, backup, span)
+    return is_usable and not precedes_step_back(observed, backup)
 
 
 def find_recording_problem(observed: Observation) -> Problem | None:
@@ -309,8 +312,25 @@ def find_recording_problem(observed: Observation) -> Problem | None:
         return None
     if not should_record(observed):
         return _waiting(f"Waiting for {observed.schedule.spec.cluster_ref} to serve clients.")
-    problem = _describe_missing_base(observed) if current_span(observed) else _describe_recorder(observed)
+    if span := current_span(observed):
+        problem = _describe_skew(observed, span) or _describe_missing_base(observed)
+    else:
+        problem = _describe_recorder(observed)
     return problem and replace(problem, message=sentences(problem.message, describe_last_window(observed)))
+
+
+def _describe_skew(observed: Observation, idle: Span) -> Problem | None:
+    """A clock that was already wrong when the recorder started shows only in a comparison with another node."""
+    report = observed.recorder.report
+    assert report is not None, "the recorder must be current"
+    skew_ms = idle.until_ms + report.lag_seconds * 1000 - to_milliseconds(observed.at)
+    if abs(skew_ms) <= MAX_NODE_SKEW_MS:
+        return None
+    message = (
+        f"The recorder's clock differs from the operator's by {skew_ms / 1000:+.0f} s, so recorded times may be wrong. "
+        "Restore by revision, and check the time synchronization of both nodes."
+    )
+    return replace(not_recording(""), message=message)
 
 
 def _describe_missing_base(observed: Observation) -> Problem | None:

@@ -11,6 +11,7 @@ from etcd_operator.controllers.schedule.state.observation import BackupRecord, O
 from etcd_operator.core.store.segments import (
     Recording,
     Span,
+    find_step_back,
     from_milliseconds,
     timeline_id_in,
     timeline_of,
@@ -79,6 +80,12 @@ def reaches(observed: Observation, backup: BackupRecord, span: Span) -> bool:
     """Whether a replay from the backup reaches the end of the span."""
     base, recording = base_of(observed, backup), observed.recorder.recording or Recording()
     return base.timeline == span.timeline and base.reach(recording) >= span.last_revision
+
+
+def precedes_step_back(observed: Observation, backup: BackupRecord) -> bool:
+    """Whether the recorder's clock went back after the backup, which ends its recovery window."""
+    spans = (observed.recorder.recording or Recording()).of_timeline(base_of(observed, backup).timeline)
+    return find_step_back(span for span in spans if span.last_revision >= backup.revision) is not None
 
 
 def is_recording_restorable(observed: Observation) -> bool:
