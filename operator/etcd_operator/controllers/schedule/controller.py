@@ -17,6 +17,7 @@ from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
 from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.controllers.schedule.execute import RestoreAdmission, ScheduleExecutor
+from etcd_operator.controllers.schedule.key_check import KeyCheck
 from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_expiry, with_recorder
 from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
 from etcd_operator.controllers.schedule.plan.expiry import failed_expiry, is_expiry_due, plan_expiry
@@ -70,6 +71,7 @@ class ScheduleMemory(Memory):
     #: The monotonic time up to which the store is known to have all writes. None unless it should be recording.
     recorded_until: float | None = None
     restore_admission: RestoreAdmission = field(default_factory=RestoreAdmission)
+    key_check: KeyCheck = field(default_factory=KeyCheck)
 
 
 class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
@@ -214,6 +216,7 @@ class EtcdBackupScheduleController(BaseController[ScheduleMemory]):
         self._measure_lag(memory, observed)
         executor = ScheduleExecutor.of(self._context, memory, raw)
         observed = replace(observed, restore_rejection=await memory.restore_admission.check(executor, reader, observed))
+        observed = replace(observed, key_problem=await memory.key_check.check(self._kube, reader, observed))
         return await self._with_acceptances(memory, reader, observed)
 
     async def _with_acceptances(self, memory: ScheduleMemory, reader: Reader, observed: Observation) -> Observation:
@@ -279,7 +282,8 @@ def _any_backup(namespace: str) -> Key:
 
 
 def _next_reconcile(observed: Observation, run_delay: float | None, *problems: Problem | None) -> Result:
-    delays = [run_delay, *(problem.requeue_after for problem in (*problems, observed.restore_rejection) if problem)]
+    problems = (*problems, observed.restore_rejection, observed.key_problem)
+    delays = [run_delay, *(problem.requeue_after for problem in problems if problem)]
     if observed.expiry:
         delays.append(observed.expiry.poll_seconds)
     if (base_time := next_base_time(observed)) and base_time > observed.at:

@@ -71,9 +71,9 @@ def build_status(
         degraded = ConditionState("Degraded", "True", problem.reason, problem.message)
         ready = ConditionState("Ready", "False", problem.reason, problem.message)
         phase = "Degraded"
-    elif observed.schedule.spec.lacks_consent:  # It stays Ready, so that an upgrade blocks no GitOps rollout.
-        degraded = ConditionState("Degraded", "True", ScheduleReason.NOT_ENCRYPTED, _PLAIN_TEXT_MESSAGE)
-        ready = replace(ready, message=sentences(_PLAIN_TEXT_MESSAGE, ready.message))
+    elif risk := _encryption_problem(observed):  # It stays Ready, so that an upgrade blocks no GitOps rollout.
+        degraded = ConditionState("Degraded", "True", risk.reason, risk.message)
+        ready = replace(ready, message=sentences(risk.message, ready.message))
         phase = "Degraded"
     if observed.is_suspended:
         reason = ScheduleReason.SUSPENDED if observed.schedule.spec.suspend else ScheduleReason.CLUSTER_HIBERNATED
@@ -185,6 +185,12 @@ def _find_problem(observed: Observation, run_problem: Problem | None, pause: Pau
     if observed.schedule.spec.continuous.enabled and (message := describe_unsupported_replay(observed.cluster.version)):
         return Problem(reason=ScheduleReason.REPLAY_TEST_FAILED, message=message)
     return None
+
+
+def _encryption_problem(observed: Observation) -> Problem | None:
+    if observed.schedule.spec.lacks_consent:
+        return Problem(reason=ScheduleReason.NOT_ENCRYPTED, message=_PLAIN_TEXT_MESSAGE)
+    return observed.key_problem
 
 
 def _describe_locks(locked: list[BackupRecord]) -> str:

@@ -103,4 +103,5 @@ class ScheduleReason(StrEnum):
     NOT_RECORDING = "NotRecording"
     REPLAY_TEST_FAILED = "ReplayTestFailed"
     RETENTION_PAUSED = "RetentionPaused"
+    IDENTITY_INVALID = "IdentityInvalid"
     NOT_ENCRYPTED = "NotEncrypted"

@@ -166,6 +166,8 @@ class Observation:
     is_expiry_rejected: bool = False
     #: Why the API server would not admit the pods of a restore.
     restore_rejection: Problem | None = None
+    #: Why a rebuild or a test restore could not decrypt the backups.
+    key_problem: Problem | None = None
 
     @property
     def is_suspended(self) -> bool:
