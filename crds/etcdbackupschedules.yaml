@@ -785,8 +785,9 @@ spec:
                   type: integer
                 phase:
                   description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has
-                    a problem, a backup is overdue, retention is paused, or encryption is missing. Suspended: spec.suspend
-                    is true, or the cluster is hibernated. Invalid: a field of the spec must be corrected.'
+                    a problem, a backup is overdue, retention is paused, or encryption or a private key is missing.
+                    Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: a field of the spec
+                    must be corrected.'
                   type: string
                   enum:
                     - Active
@@ -1066,7 +1067,7 @@ spec:
                   description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                     Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the
                     store has passed its test. With spec.continuous, the latest writes must also be restorable.
-                    Missing encryption does not affect Ready.'
+                    Missing encryption or keys do not affect Ready.'
                   type: array
                   maxItems: 16
                   x-kubernetes-list-map-keys:

@@ -789,6 +789,14 @@ spec:
                           rule: (self.mode == 'Issuer') == has(self.issuerRef)
                         - message: caRef must be omitted unless mode is Issuer
                           rule: self.mode == 'Issuer' || !has(self.caRef)
+                        - fieldPath: .issuerRef
+                          message: is cluster-scoped, so anyone who may create a Certificate in any namespace could
+                            get access to all keys. Use an Issuer in this namespace, or consent with allowClusterIssuer
+                            next to issuerRef
+                          optionalOldSelf: true
+                          rule: '!has(self.issuerRef) || !self.issuerRef.kind.contains(''Cluster'') || self.?allowClusterIssuer.orValue(false)
+                            || oldSelf.hasValue() && !oldSelf.value().?allowClusterIssuer.orValue(false) && has(oldSelf.value().issuerRef)
+                            && oldSelf.value().issuerRef == self.issuerRef'
                       properties:
                         mode:
                           description: |-
@@ -853,6 +861,11 @@ spec:
                               minLength: 1
                               maxLength: 253
                               default: cert-manager.io
+                        allowClusterIssuer:
+                          description: Consent to use an issuer whose kind contains Cluster, such as a ClusterIssuer.
+                            Unless an approval policy prevents it, anyone who may create a Certificate in any namespace
+                            can then act as root or as a member, and use all keys.
+                          type: boolean
                         caRef:
                           description: |-
                             Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
@@ -879,6 +892,14 @@ spec:
                           rule: (self.mode == 'Issuer') == has(self.issuerRef)
                         - message: caRef must be omitted unless mode is Issuer
                           rule: self.mode == 'Issuer' || !has(self.caRef)
+                        - fieldPath: .issuerRef
+                          message: is cluster-scoped, so anyone who may create a Certificate in any namespace could
+                            get access to all keys. Use an Issuer in this namespace, or consent with allowClusterIssuer
+                            next to issuerRef
+                          optionalOldSelf: true
+                          rule: '!has(self.issuerRef) || !self.issuerRef.kind.contains(''Cluster'') || self.?allowClusterIssuer.orValue(false)
+                            || oldSelf.hasValue() && !oldSelf.value().?allowClusterIssuer.orValue(false) && has(oldSelf.value().issuerRef)
+                            && oldSelf.value().issuerRef == self.issuerRef'
                       properties:
                         mode:
                           description: |-
@@ -941,6 +962,11 @@ spec:
                               minLength: 1
                               maxLength: 253
                               default: cert-manager.io
+                        allowClusterIssuer:
+                          description: Consent to use an issuer whose kind contains Cluster, such as a ClusterIssuer.
+                            Unless an approval policy prevents it, anyone who may create a Certificate in any namespace
+                            can then act as root or as a member, and use all keys.
+                          type: boolean
                         caRef:
                           description: |-
                             Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.
@@ -1870,6 +1896,8 @@ spec:
                         description: |-
                           Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
 
+                          This requires spec.accessControl.enabled and permissions that do not include all of /registry/, or spec.accessControl.allowRootForBindings.
+
                           Each namespace must opt in with a label whose value is the namespace of the EtcdCluster:
 
                               kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE
@@ -1929,8 +1957,9 @@ spec:
                       type: boolean
                       default: false
                     allowRootForBindings:
-                      description: Consent to give the namespaces in spec.bindingNamespaces the root certificate
-                        while enabled is false. They can then read and write all keys.
+                      description: Consent to give other namespaces access to all keys. While enabled is false,
+                        spec.bindingNamespaces and the namespaces of spec.clients require it. So do the namespaces
+                        of a client whose permissions include all of /registry/.
                       type: boolean
                     passwordLogin:
                       description: An endpoint at the proxy for clients that have a password and no certificate.
@@ -2995,8 +3024,10 @@ spec:
                       type: boolean
                       default: false
                     decryption:
-                      description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
-                        this field and the Secret.
+                      description: |-
+                        Private keys, which an encrypted backup requires.
+
+                        While spec.bootstrap.from means the latest backup of this cluster, its schedule is Degraded without a matching key. Otherwise, you can remove this field and the Secret after bootstrap.
                       type: object
                       required:
                         - identityRef
@@ -4449,6 +4480,22 @@ spec:
               optionalOldSelf: true
               rule: (self.spec.accessControl.enabled || self.spec.accessControl.?allowRootForBindings.orValue(false))
                 || !has(self.spec.bindingNamespaces) || self.spec.bindingNamespaces.all(name, oldSelf.hasValue())
+            - fieldPath: .spec.clients
+              message: would give other namespaces access to all keys, including Kubernetes Secrets. Set spec.accessControl.enabled
+                to true and limit each client with namespaces to its own prefix, or consent with spec.accessControl.allowRootForBindings
+              rule: self.spec.accessControl.?allowRootForBindings.orValue(false) || !has(self.spec.clients) || self.spec.clients.all(client,
+                !has(client.namespaces) || size(client.namespaces) == 0 || self.spec.accessControl.enabled && !(has(client.permissions)
+                && client.permissions.exists(item, '/registry/'.startsWith(item.prefix))) || !oldSelf.spec.accessControl.?allowRootForBindings.orValue(false)
+                && has(oldSelf.spec.clients) && oldSelf.spec.clients.exists(old, old.name == client.name && (!oldSelf.spec.accessControl.enabled
+                || self.spec.accessControl.enabled && has(old.permissions) && old.permissions.exists(item, '/registry/'.startsWith(item.prefix)))
+                && has(old.namespaces) && client.namespaces.all(name, name in old.namespaces)))
+            - fieldPath: .spec.clients
+              message: would give other namespaces access to all keys, including Kubernetes Secrets. Set spec.accessControl.enabled
+                to true and limit each client with namespaces to its own prefix, or consent with spec.accessControl.allowRootForBindings
+              optionalOldSelf: true
+              rule: self.spec.accessControl.?allowRootForBindings.orValue(false) || !has(self.spec.clients) || self.spec.clients.all(client,
+                !has(client.namespaces) || size(client.namespaces) == 0 || self.spec.accessControl.enabled && !(has(client.permissions)
+                && client.permissions.exists(item, '/registry/'.startsWith(item.prefix))) || oldSelf.hasValue())
             - fieldPath: .spec.image.repository
               message: has the tag of another etcd version than spec.version. Set both fields to the same version
               rule: self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+') in ['', ':' + self.spec.version, ':v'

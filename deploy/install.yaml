@@ -2589,7 +2589,7 @@ spec:
                 description: 'Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge.
                   Degraded: a problem needs attention. Ready: the phase is Suspended, or it is Active and the store
                   has passed its test. With spec.continuous, the latest writes must also be restorable. Missing
-                  encryption does not affect Ready.'
+                  encryption or keys do not affect Ready.'
                 items:
                   description: One aspect of the current state of the object.
                   properties:
@@ -2871,8 +2871,9 @@ spec:
                 type: integer
               phase:
                 description: 'Phase of the schedule. Active: no problem is known. Degraded: the latest run has a
-                  problem, a backup is overdue, retention is paused, or encryption is missing. Suspended: spec.suspend
-                  is true, or the cluster is hibernated. Invalid: a field of the spec must be corrected.'
+                  problem, a backup is overdue, retention is paused, or encryption or a private key is missing.
+                  Suspended: spec.suspend is true, or the cluster is hibernated. Invalid: a field of the spec must
+                  be corrected.'
                 enum:
                 - Active
                 - Degraded
@@ -3074,8 +3075,9 @@ spec:
                 description: etcd users and roles for spec.clients and for ApiServerBindings.
                 properties:
                   allowRootForBindings:
-                    description: Consent to give the namespaces in spec.bindingNamespaces the root certificate while
-                      enabled is false. They can then read and write all keys.
+                    description: Consent to give other namespaces access to all keys. While enabled is false, spec.bindingNamespaces
+                      and the namespaces of spec.clients require it. So do the namespaces of a client whose permissions
+                      include all of /registry/.
                     type: boolean
                   enabled:
                     default: false
@@ -3305,8 +3307,11 @@ spec:
                 description: Initial data for a new cluster. If omitted, the cluster starts empty.
                 properties:
                   decryption:
-                    description: Private keys, which an encrypted backup requires. After bootstrap, you can remove
-                      this field and the Secret.
+                    description: 'Private keys, which an encrypted backup requires.
+
+
+                      While spec.bootstrap.from means the latest backup of this cluster, its schedule is Degraded
+                      without a matching key. Otherwise, you can remove this field and the Secret after bootstrap.'
                     properties:
                       identityRef:
                         description: 'Secret with the private key of one of the backup''s recipients.
@@ -3826,11 +3831,12 @@ spec:
                         rule: '!(self in [''root'', ''external-etcd-operator'', ''ca''])'
                     namespaces:
                       description: "Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.\n\
-                        \nEach namespace must opt in with a label whose value is the namespace of the EtcdCluster:\n\
-                        \n    kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE\n\nSeparate\
-                        \ multiple namespaces in the value with underscores. A copy is deleted when you remove the\
-                        \ label, this entry or the EtcdCluster. The namespace of the EtcdCluster always has the\
-                        \ Secret and needs no label."
+                        \nThis requires spec.accessControl.enabled and permissions that do not include all of /registry/,\
+                        \ or spec.accessControl.allowRootForBindings.\n\nEach namespace must opt in with a label\
+                        \ whose value is the namespace of the EtcdCluster:\n\n    kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE\n\
+                        \nSeparate multiple namespaces in the value with underscores. A copy is deleted when you\
+                        \ remove the label, this entry or the EtcdCluster. The namespace of the EtcdCluster always\
+                        \ has the Secret and needs no label."
                       items:
                         maxLength: 63
                         minLength: 1
@@ -5841,6 +5847,11 @@ spec:
                       rotationGracePeriod: 5m
                     description: TLS between clients and members.
                     properties:
+                      allowClusterIssuer:
+                        description: Consent to use an issuer whose kind contains Cluster, such as a ClusterIssuer.
+                          Unless an approval policy prevents it, anyone who may create a Certificate in any namespace
+                          can then act as root or as a member, and use all keys.
+                        type: boolean
                       bindingTimeout:
                         default: 10m
                         description: 'How long bound API servers may take to load a new CA or certificate during
@@ -5975,11 +5986,24 @@ spec:
                       rule: (self.mode == 'Issuer') == has(self.issuerRef)
                     - message: caRef must be omitted unless mode is Issuer
                       rule: self.mode == 'Issuer' || !has(self.caRef)
+                    - fieldPath: .issuerRef
+                      message: is cluster-scoped, so anyone who may create a Certificate in any namespace could
+                        get access to all keys. Use an Issuer in this namespace, or consent with allowClusterIssuer
+                        next to issuerRef
+                      optionalOldSelf: true
+                      rule: '!has(self.issuerRef) || !self.issuerRef.kind.contains(''Cluster'') || self.?allowClusterIssuer.orValue(false)
+                        || oldSelf.hasValue() && !oldSelf.value().?allowClusterIssuer.orValue(false) && has(oldSelf.value().issuerRef)
+                        && oldSelf.value().issuerRef == self.issuerRef'
                   peer:
                     default:
                       mode: Managed
                     description: TLS between members.
                     properties:
+                      allowClusterIssuer:
+                        description: Consent to use an issuer whose kind contains Cluster, such as a ClusterIssuer.
+                          Unless an approval policy prevents it, anyone who may create a Certificate in any namespace
+                          can then act as root or as a member, and use all keys.
+                        type: boolean
                       caRef:
                         description: 'Secret with the issuer''s root CA certificate in ca.crt, as PEM. Set it if
                           the issuer does not return its root CA.
@@ -6073,6 +6097,14 @@ spec:
                       rule: (self.mode == 'Issuer') == has(self.issuerRef)
                     - message: caRef must be omitted unless mode is Issuer
                       rule: self.mode == 'Issuer' || !has(self.caRef)
+                    - fieldPath: .issuerRef
+                      message: is cluster-scoped, so anyone who may create a Certificate in any namespace could
+                        get access to all keys. Use an Issuer in this namespace, or consent with allowClusterIssuer
+                        next to issuerRef
+                      optionalOldSelf: true
+                      rule: '!has(self.issuerRef) || !self.issuerRef.kind.contains(''Cluster'') || self.?allowClusterIssuer.orValue(false)
+                        || oldSelf.hasValue() && !oldSelf.value().?allowClusterIssuer.orValue(false) && has(oldSelf.value().issuerRef)
+                        && oldSelf.value().issuerRef == self.issuerRef'
                   renewBefore:
                     default: 720h
                     description: How long before expiry a certificate is renewed. etcd reloads certificates without
@@ -7524,6 +7556,22 @@ spec:
           optionalOldSelf: true
           rule: (self.spec.accessControl.enabled || self.spec.accessControl.?allowRootForBindings.orValue(false))
             || !has(self.spec.bindingNamespaces) || self.spec.bindingNamespaces.all(name, oldSelf.hasValue())
+        - fieldPath: .spec.clients
+          message: would give other namespaces access to all keys, including Kubernetes Secrets. Set spec.accessControl.enabled
+            to true and limit each client with namespaces to its own prefix, or consent with spec.accessControl.allowRootForBindings
+          rule: self.spec.accessControl.?allowRootForBindings.orValue(false) || !has(self.spec.clients) || self.spec.clients.all(client,
+            !has(client.namespaces) || size(client.namespaces) == 0 || self.spec.accessControl.enabled && !(has(client.permissions)
+            && client.permissions.exists(item, '/registry/'.startsWith(item.prefix))) || !oldSelf.spec.accessControl.?allowRootForBindings.orValue(false)
+            && has(oldSelf.spec.clients) && oldSelf.spec.clients.exists(old, old.name == client.name && (!oldSelf.spec.accessControl.enabled
+            || self.spec.accessControl.enabled && has(old.permissions) && old.permissions.exists(item, '/registry/'.startsWith(item.prefix)))
+            && has(old.namespaces) && client.namespaces.all(name, name in old.namespaces)))
+        - fieldPath: .spec.clients
+          message: would give other namespaces access to all keys, including Kubernetes Secrets. Set spec.accessControl.enabled
+            to true and limit each client with namespaces to its own prefix, or consent with spec.accessControl.allowRootForBindings
+          optionalOldSelf: true
+          rule: self.spec.accessControl.?allowRootForBindings.orValue(false) || !has(self.spec.clients) || self.spec.clients.all(client,
+            !has(client.namespaces) || size(client.namespaces) == 0 || self.spec.accessControl.enabled && !(has(client.permissions)
+            && client.permissions.exists(item, '/registry/'.startsWith(item.prefix))) || oldSelf.hasValue())
         - fieldPath: .spec.image.repository
           message: has the tag of another etcd version than spec.version. Set both fields to the same version
           rule: self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+') in ['', ':' + self.spec.version, ':v'

@@ -223,8 +223,8 @@ class EtcdBackupScheduleStatus(ResourceStatus):
 
     phase: Literal["Active", "Degraded", "Suspended", "Invalid"] | None = None
     """Phase of the schedule. Active: no problem is known. Degraded: the latest run has a problem, a backup is
-    overdue, retention is paused, or encryption is missing. Suspended: spec.suspend is true, or the cluster is
-    hibernated. Invalid: a field of the spec must be corrected.
+    overdue, retention is paused, or encryption or a private key is missing. Suspended: spec.suspend is true, or the
+    cluster is hibernated. Invalid: a field of the spec must be corrected.
     """
     message: LongText | None = None
     """Human-readable details of the phase, including any action to take."""
@@ -251,7 +251,7 @@ class EtcdBackupScheduleStatus(ResourceStatus):
     conditions: Conditions = ()
     """Conditions of the schedule. UpToDate: the latest successful backup is within spec.maxBackupAge. Degraded: a
     problem needs attention. Ready: the phase is Suspended, or it is Active and the store has passed its test. With
-    spec.continuous, the latest writes must also be restorable. Missing encryption does not affect Ready.
+    spec.continuous, the latest writes must also be restorable. Missing encryption or keys do not affect Ready.
     """
 
 

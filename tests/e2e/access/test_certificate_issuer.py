@@ -104,7 +104,7 @@ def test_helpers_and_bindings_work_after_a_switch_to_an_issuer(etcd: Etcd, cert_
     cert_manager.install_crds()
     cert_manager.apply_issuer("corp", ca, kind="ClusterIssuer", knows_root=False)
     cert_manager.start()
-    source = {"mode": "Issuer", "issuerRef": {"name": "corp", "kind": "ClusterIssuer"}}
+    source = {"mode": "Issuer", "issuerRef": {"name": "corp", "kind": "ClusterIssuer"}, "allowClusterIssuer": True}
     roots = {"caRef": {"name": "roots"}}
     metadata = {"name": "roots", "namespace": etcd.namespace}
     data = {"ca.crt": ca.root.cert_pem.decode()}

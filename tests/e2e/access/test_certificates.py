@@ -163,6 +163,7 @@ def test_provided_ca_replaces_generated_ca_under_load(etcd: Etcd) -> None:
 
 # --- Client certificates
 
+CONSENT = {"allowRootForBindings": True}
 LABEL, FINALIZER = "externaletcd.io/accept-clients-from", "externaletcd.io/client-secret-copies"
 
 
@@ -211,7 +212,7 @@ def etcdctl(etcd: Etcd, namespace: str, secret: str, *arguments: str) -> str:
 
 
 def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) -> None:
-    etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop, "not-there"]}])
+    etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop, "not-there"]}], accessControl=CONSENT)
     etcd.wait_condition(
         "ClientSecretSyncFailed", f"kubectl label namespace {shop} {LABEL}={etcd.namespace}", "not-there"
     )
@@ -239,7 +240,7 @@ def test_secret_copy_exists_only_while_namespace_opts_in(etcd: Etcd, shop: str) 
 def test_secrets_are_deleted_with_their_client_or_cluster(etcd: Etcd, shop: str) -> None:
     set_opt_in(etcd, shop)
     web, worker = ({"name": name, "namespaces": [shop]} for name in ("web", "worker"))
-    etcd.create(members=1, clients=[web, worker])
+    etcd.create(members=1, clients=[web, worker], accessControl=CONSENT)
     wait_copy(etcd, shop)
     wait_copy(etcd, shop, "worker")
     assert etcd.secret("client-web")["tls.key"] != etcd.secret("client-worker")["tls.key"]
@@ -259,7 +260,7 @@ def test_secret_copies_are_deleted_with_cluster_namespace(cluster: Cluster, shop
     with fresh_namespace(cluster) as namespace:
         etcd = Etcd(cluster=cluster, namespace=namespace, name="a")
         set_opt_in(etcd, shop)
-        etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop]}])
+        etcd.create(members=1, clients=[{"name": "web", "namespaces": [shop]}], accessControl=CONSENT)
         wait_copy(etcd, shop)
     cluster.kubectl("delete", "namespace", namespace, "--ignore-not-found", "--wait=false")
     wait_no_copy(etcd, shop)
@@ -273,7 +274,7 @@ def test_unowned_secret_is_kept_and_does_not_block_other_clients(etcd: Etcd, sho
         mine = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}}
         etcd.cluster.apply({**mine, "stringData": {"whose": "mine"}})
     clients = [{"name": "web", "namespaces": [shop]}, {"name": "batch"}, {"name": "worker", "namespaces": [shop]}]
-    etcd.create(members=1, clients=clients)
+    etcd.create(members=1, clients=clients, accessControl=CONSENT)
     wait_copy(etcd, shop, "worker")
     etcd.wait_condition("ClientSecretSyncFailed", "a-client-batch", copy_name(etcd, "web"), timeout=30)
     etcd.put("still", "served")

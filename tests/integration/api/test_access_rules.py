@@ -1,4 +1,4 @@
-"""Tests on a real API server that unsafe access settings are refused, unless release 0.1.0 has stored them."""
+"""Tests on a real API server that unsafe access settings are refused, unless an earlier release has stored them."""
 
 import asyncio
 import json
@@ -18,6 +18,15 @@ ROOT = Path(__file__).parents[3]
 ENABLED = {"accessControl": {"enabled": True}}
 CONSENT = {"accessControl": {"allowRootForBindings": True}}
 WEB = {"name": "web", "permissions": [{"prefix": "/web/", "access": "Read"}]}
+SHOP = {"name": "web", "namespaces": ["shop"]}
+SHOP_READS_ALL = {**SHOP, "permissions": [{"prefix": "", "access": "Read"}]}
+CORP = {"mode": "Issuer", "issuerRef": {"name": "corp", "kind": "ClusterIssuer"}}
+EXTERNAL = {
+    "mode": "Issuer",
+    "issuerRef": {"name": "corp", "kind": "StepClusterIssuer", "group": "certmanager.step.sm"},
+}
+ALLOWED = {"allowClusterIssuer": True}
+ISSUER_MESSAGE = "consent with allowClusterIssuer"
 PERMISSIONS_MESSAGE = "must be true while an entry of spec.clients has permissions"
 ROOT_MESSAGE = "spec.accessControl.allowRootForBindings"
 VERSION_MESSAGE = "must be at least 3.7.5 while spec.accessControl.enabled is true"
@@ -25,6 +34,9 @@ STORED: dict[str, dict[str, Any]] = {
     "permissions": {"clients": [WEB]},
     "namespaces": {"bindingNamespaces": ["red", "blue"]},
     "version": ENABLED,
+    "copies": {"clients": [SHOP]},
+    "reader": {**ENABLED, "clients": [SHOP_READS_ALL]},
+    "issuer": {"tls": {"client": CORP}},
 }
 #: Each of them is stored once for each kind of apply, with this suffix.
 APPLY_OPTIONS = {"": (), "-server-side": ("--server-side",)}
@@ -67,6 +79,22 @@ def upgraded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubectl]:
         ({}, {"bindingNamespaces": ["red"]}, ROOT_MESSAGE),
         ({**ENABLED, "bindingNamespaces": ["red"]}, {"accessControl": None}, ROOT_MESSAGE),
         ({**CONSENT, "bindingNamespaces": ["red"]}, {"accessControl": None}, ROOT_MESSAGE),
+        ({"clients": [{"name": "web"}]}, {"clients": [SHOP]}, ROOT_MESSAGE),
+        ({**ENABLED, "clients": [WEB | SHOP]}, {"accessControl": None, "clients": [SHOP]}, ROOT_MESSAGE),
+        ({**ENABLED, "clients": [{**SHOP, "permissions": []}]}, {"accessControl": None}, ROOT_MESSAGE),
+        ({**CONSENT, "clients": [SHOP]}, {"accessControl": None}, ROOT_MESSAGE),
+        *(
+            (
+                {**ENABLED, "clients": [WEB | SHOP]},
+                {"clients": [{**SHOP, "permissions": [{"prefix": prefix, "access": "Read"}]}]},
+                ROOT_MESSAGE,
+            )
+            for prefix in ("", "/", "/registry/")
+        ),
+        ({}, {"tls": {"client": CORP}}, ISSUER_MESSAGE),
+        ({"tls": {"client": CORP | ALLOWED}}, {"tls": {"client": CORP | ALLOWED, "peer": CORP}}, ISSUER_MESSAGE),
+        ({"tls": {"peer": CORP | ALLOWED}}, {"tls": {"peer": {**CORP, "allowClusterIssuer": False}}}, ISSUER_MESSAGE),
+        ({"tls": {"client": {**CORP, "issuerRef": {"name": "corp"}}}}, {"tls": {"client": EXTERNAL}}, ISSUER_MESSAGE),
         (ENABLED, {"version": "3.7.4"}, VERSION_MESSAGE),
         ({"version": "3.7.4"}, ENABLED, VERSION_MESSAGE),
     ],
@@ -92,7 +120,8 @@ def test_stored_cluster_stays_editable_and_keeps_its_version(upgraded: Kubectl, 
     assert try_patch(upgraded, name, {"status": {"phase": "Degraded"}}, "--subresource=status").stderr == ""
     assert try_patch(upgraded, name, {"metadata": {"finalizers": ["example.com/a"]}}).stderr == ""
     assert try_patch(upgraded, name, {"spec": {"paused": True}}).stderr == ""
-    assert try_patch(upgraded, name, {"spec": {**ENABLED, "version": "3.7.5"}}).stderr == ""
+    confined = {**ENABLED, "version": "3.7.5", "clients": [WEB | SHOP]}
+    assert try_patch(upgraded, name, {"spec": confined}).stderr == ""
 
 
 @pytest.mark.merge
@@ -103,6 +132,16 @@ def test_stored_cluster_stays_editable_and_keeps_its_version(upgraded: Kubectl, 
         ("permissions", {"clients": [WEB, {**WEB, "name": "new"}]}, PERMISSIONS_MESSAGE),
         ("namespaces", {"bindingNamespaces": ["blue"]}, ""),
         ("namespaces", {"bindingNamespaces": ["blue", "green"]}, ROOT_MESSAGE),
+        ("copies", {"clients": [{**SHOP, "certificateDuration": "100h"}, {"name": "local"}]}, ""),
+        ("copies", {"clients": [{**SHOP, "namespaces": ["shop", "blog"]}]}, ROOT_MESSAGE),
+        ("copies", {"clients": [SHOP, {**SHOP, "name": "new"}]}, ROOT_MESSAGE),
+        ("copies", {**CONSENT, "clients": [SHOP, {**SHOP, "name": "new"}]}, ""),
+        ("reader", {"accessControl": None, "clients": [SHOP]}, ROOT_MESSAGE),
+        ("issuer", {"tls": {"client": {"extraSANs": ["etcd.example.com"]}}}, ""),
+        ("issuer", {"tls": {"client": ALLOWED}}, ""),
+        ("issuer", {"tls": {"client": {"mode": "Managed", "issuerRef": None}}}, ""),
+        ("issuer", {"tls": {"client": {"issuerRef": {"name": "other"}}}}, ISSUER_MESSAGE),
+        ("issuer", {"tls": {"peer": CORP}}, ISSUER_MESSAGE),
         ("version", {"clients": [WEB]}, ""),
         ("version", {"version": "3.7.1"}, VERSION_MESSAGE),
     ],

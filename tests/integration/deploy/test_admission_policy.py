@@ -192,9 +192,9 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
     yield "PersistentVolumeClaim", with_store(volume={"claimName": "data-theirs-0"})
     yield "from a store on a PersistentVolumeClaim", with_data_from_claim()
     yield "Secret theirs", with_tls(mode="Provided", secretRef=THEIRS)
-    yield "Secret theirs", with_tls(mode="Issuer", issuerRef=PEERS, caRef=THEIRS)
+    yield "Secret theirs", with_tls(**ISSUED, caRef=THEIRS)
     for issuer in (THEIRS, {**PEERS, **THEIRS}, {**PEERS, "group": "other.example"}):
-        yield "issuers are not allowed", with_tls(mode="Issuer", issuerRef=issuer)
+        yield "issuers are not allowed", with_tls(**{**ISSUED, "issuerRef": issuer})
     yield "Secret b-client", with_cluster_spec(clients=[{"name": "web"}])
     reader = {"name": "web", "permissions": [{"prefix": "/", "access": "Read"}]}
     yield (
@@ -240,7 +240,7 @@ def attempts() -> Iterator[tuple[str, Iterator[Manifest] | list[Manifest]]]:
 AZURE = {"account": "abc", "container": "abc"}
 PEERS = {"name": "peers", "kind": "ClusterIssuer"}
 PROVIDED = {"mode": "Provided", "secretRef": MINE}
-ISSUED = {"mode": "Issuer", "issuerRef": PEERS}
+ISSUED = {"mode": "Issuer", "issuerRef": PEERS, "allowClusterIssuer": True}
 
 
 def allowed_objects() -> Iterator[Manifest]:
@@ -360,7 +360,7 @@ async def test_permissions_of_the_requester_allow_more(tenancy: Tenancy, tenant:
         assert not await tenancy.error_of(user, resource("EtcdRestore", None, **{"from": {"backupRef": THEIRS}}))
         assert not any([await tenancy.error_of(user, manifest) for manifest in with_data_from_claim()])
         assert not any([await tenancy.error_of(user, manifest) for manifest in with_unmanaged_etcd("theirs")])
-        shared = {"mode": "Issuer", "issuerRef": {**PEERS, **THEIRS}}
+        shared = {**ISSUED, "issuerRef": {**PEERS, **THEIRS}}
         assert "issuers are not allowed" in await tenancy.error_of(
             user, resource("EtcdCluster", tls={"client": shared})
         )

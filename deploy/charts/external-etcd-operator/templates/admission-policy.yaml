@@ -151,7 +151,7 @@ spec:
     expression: >-
       ['client', 'peer'].exists(side,
       variables.cluster.?tls[?side].?mode.orValue('Managed') != variables.oldCluster.?tls[?side].?mode.orValue('Managed')
-      || ['secretRef', 'issuerRef', 'caRef'].exists(field,
+      || ['secretRef', 'issuerRef', 'caRef', 'allowClusterIssuer'].exists(field,
       variables.cluster.?tls[?side][?field] != variables.oldCluster.?tls[?side][?field]))
   # A user who may read one client's Secret must not be able to widen that client's access.
   - name: changesClients

@@ -23,6 +23,9 @@ NamespaceName = Annotated[str, Field(min_length=1, max_length=63, pattern=_DNS_L
 #: The proxy's check for password logins also relies on these releases, because older ones let anyone call MoveLeader.
 MIN_ACCESS_CONTROL_VERSIONS = {(3, 5): "3.5.37", (3, 6): "3.6.18", (3, 7): "3.7.5"}
 
+#: A permission that includes this prefix covers the Secrets of an API server with default settings.
+KUBERNETES_PREFIX = "/registry/"
+
 _BY_PREFIX: dict[str, Any] = {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["prefix"]}
 
 
@@ -105,6 +108,9 @@ class ClientAccess(ApiModel):
     namespaces: Annotated[tuple[NamespaceName, ...], Field(max_length=32, json_schema_extra=SET)] = ()
     """Other namespaces that receive a copy of the Secret, named <cluster namespace>.<cluster>-client-<name>.
 
+    This requires spec.accessControl.enabled and permissions that do not include all of /registry/, or
+    spec.accessControl.allowRootForBindings.
+
     Each namespace must opt in with a label whose value is the namespace of the EtcdCluster:
 
         kubectl label namespace NAME externaletcd.io/accept-clients-from=NAMESPACE
@@ -162,8 +168,8 @@ class AccessControlSpec(ApiModel):
     changed. Setting it back to false disables authentication, unless that was already enabled before.
     """
     allow_root_for_bindings: bool | None = None
-    """Consent to give the namespaces in spec.bindingNamespaces the root certificate while enabled is false. They can
-    then read and write all keys.
+    """Consent to give other namespaces access to all keys. While enabled is false, spec.bindingNamespaces and the
+    namespaces of spec.clients require it. So do the namespaces of a client whose permissions include all of /registry/.
     """
     password_login: PasswordLogin = Field(default_factory=PasswordLogin)
     """An endpoint at the proxy for clients that have a password and no certificate."""

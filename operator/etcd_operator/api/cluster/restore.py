@@ -158,4 +158,8 @@ class BootstrapSpec(ApiModel):
     while spec.bootstrap.from has a name, time or revision.
     """
     decryption: Decryption | None = None
-    """Private keys, which an encrypted backup requires. After bootstrap, you can remove this field and the Secret."""
+    """Private keys, which an encrypted backup requires.
+
+    While spec.bootstrap.from means the latest backup of this cluster, its schedule is Degraded without a matching key.
+    Otherwise, you can remove this field and the Secret after bootstrap.
+    """

@@ -18,7 +18,13 @@ from etcd_operator.api.base import (
     Rule,
 )
 from etcd_operator.api.cel import at_least, immutable
-from etcd_operator.api.cluster.access import MIN_ACCESS_CONTROL_VERSIONS, AccessControlSpec, ClientAccess, NamespaceName
+from etcd_operator.api.cluster.access import (
+    KUBERNETES_PREFIX,
+    MIN_ACCESS_CONTROL_VERSIONS,
+    AccessControlSpec,
+    ClientAccess,
+    NamespaceName,
+)
 from etcd_operator.api.cluster.defragmentation import DefragmentationSpec
 from etcd_operator.api.cluster.metadata import ObjectMetadata
 from etcd_operator.api.cluster.network import NetworkSpec
@@ -125,6 +131,30 @@ def _open_access_rules() -> Iterator[Rule]:
         "spec.accessControl.enabled to true to limit each binding to its prefix, or consent with "
         "spec.accessControl.allowRootForBindings",
         field_path=".spec.bindingNamespaces",
+    )
+
+
+def _client_copy_rules() -> Iterator[Rule]:
+    """Yield the rules that require consent to copy the Secret of a client with all keys to another namespace.
+
+    Release 0.2.0 lacked them. A cluster that violates them stays editable, but cannot add a namespace or a client.
+    """
+    has_consent = "{0}.spec.accessControl.?allowRootForBindings.orValue(false)"
+    is_broad = (
+        f"has({{0}}.permissions) && {{0}}.permissions.exists(item, '{KUBERNETES_PREFIX}'.startsWith(item.prefix))"
+    )
+    yield from _rules_for_new_entries(
+        f"{has_consent.format('self')} || !has(self.spec.clients)"
+        " || self.spec.clients.all(client, !has(client.namespaces) || size(client.namespaces) == 0"
+        f" || self.spec.accessControl.enabled && !({is_broad.format('client')}) || IS_STORED)",
+        is_stored=f"!{has_consent.format('oldSelf')} && has(oldSelf.spec.clients)"
+        " && oldSelf.spec.clients.exists(old, old.name == client.name"
+        f" && (!oldSelf.spec.accessControl.enabled || self.spec.accessControl.enabled && {is_broad.format('old')})"
+        " && has(old.namespaces) && client.namespaces.all(name, name in old.namespaces))",
+        message="would give other namespaces access to all keys, including Kubernetes Secrets. Set "
+        "spec.accessControl.enabled to true and limit each client with namespaces to its own prefix, or consent with "
+        "spec.accessControl.allowRootForBindings",
+        field_path=".spec.clients",
     )
 
 
@@ -433,6 +463,7 @@ class EtcdCluster(CustomResource):
         *_minimum_patch_rules(),
         *_access_control_rules(),
         *_open_access_rules(),
+        *_client_copy_rules(),
         Rule(
             "self.spec.image.repository.find(':v?3[.][0-9]+[.][0-9]+')"
             " in ['', ':' + self.spec.version, ':v' + self.spec.version]",

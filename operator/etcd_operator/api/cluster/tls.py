@@ -26,6 +26,16 @@ _SOURCE_RULES = (
         "issuerRef is required if mode is Issuer, and must be omitted otherwise",
     ),
     Rule("self.mode == 'Issuer' || !has(self.caRef)", "caRef must be omitted unless mode is Issuer"),
+    # Release 0.2.0 lacked this rule, so a stored cluster may keep its issuer. See `IssuerReference.is_cluster_scoped`.
+    Rule(
+        "!has(self.issuerRef) || !self.issuerRef.kind.contains('Cluster') || self.?allowClusterIssuer.orValue(false)"
+        " || oldSelf.hasValue() && !oldSelf.value().?allowClusterIssuer.orValue(false)"
+        " && has(oldSelf.value().issuerRef) && oldSelf.value().issuerRef == self.issuerRef",
+        "is cluster-scoped, so anyone who may create a Certificate in any namespace could get access to all keys. Use "
+        "an Issuer in this namespace, or consent with allowClusterIssuer next to issuerRef",
+        field_path=".issuerRef",
+        optional_old_self=True,
+    ),
 )
 
 
@@ -50,6 +60,11 @@ class IssuerReference(ApiModel):
     def description(self) -> str:
         """The kind and name, for messages."""
         return f"{self.kind} {self.name}"
+
+    @property
+    def is_cluster_scoped(self) -> bool:
+        """Whether all namespaces can use the issuer. External issuers follow the naming, as in AWSPCAClusterIssuer."""
+        return "Cluster" in self.kind
 
     @property
     def id(self) -> str:
@@ -90,6 +105,10 @@ class _CertificateSource(ApiModel):
     """The cert-manager issuer that signs the certificates. Required for mode Issuer.
 
     Changing the issuer or its root CA starts a CA rotation.
+    """
+    allow_cluster_issuer: bool | None = None
+    """Consent to use an issuer whose kind contains Cluster, such as a ClusterIssuer. Unless an approval policy prevents
+    it, anyone who may create a Certificate in any namespace can then act as root or as a member, and use all keys.
     """
     ca_ref: LocalObjectReference | None = None
     """Secret with the issuer's root CA certificate in ca.crt, as PEM. Set it if the issuer does not return its root CA.

@@ -29,7 +29,7 @@ from model.simulator.operator import Fault
 from support.fakes.issuers import Hierarchy, hierarchy
 
 CORP = {"mode": "Issuer", "issuerRef": {"name": "corp"}}
-OTHER = {"mode": "Issuer", "issuerRef": {"name": "other", "kind": "ClusterIssuer"}}
+OTHER = {"mode": "Issuer", "issuerRef": {"name": "other", "kind": "ClusterIssuer"}, "allowClusterIssuer": True}
 CLIENT_SIDE = ("a-server", "a-client", "a-client-app")
 LEAVES = ("a-peer", *CLIENT_SIDE)
 #: Each side has a probe and one for the operator. The server certificate is issued again for the Service's address.

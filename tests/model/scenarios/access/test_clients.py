@@ -18,7 +18,9 @@ FAULTS = cast(list[Fault], ["crash before", "crash after", "fail before", "fail 
 
 
 def spec(clients: object = CLIENTS) -> EtcdClusterSpec:
-    return EtcdClusterSpec.model_validate({"members": 1, "clients": clients})
+    return EtcdClusterSpec.model_validate(
+        {"members": 1, "clients": clients, "accessControl": {"allowRootForBindings": True}}
+    )
 
 
 @pytest.fixture

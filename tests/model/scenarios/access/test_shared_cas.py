@@ -24,7 +24,7 @@ PROVIDED = {"mode": "Provided", "secretRef": {"name": "our-ca"}}
 
 
 def issuer(name: str, kind: str = "ClusterIssuer") -> Manifest:
-    return {"mode": "Issuer", "issuerRef": {"name": name, "kind": kind}}
+    return {"mode": "Issuer", "issuerRef": {"name": name, "kind": kind}, "allowClusterIssuer": True}
 
 
 CORP = issuer("corp")

@@ -3,25 +3,30 @@
 import base64
 import re
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from etcd_operator.core.kube.names import ACCEPT_SHARED_ROOT, RESTART, SHARED_ROOT
+from etcd_operator.api.cluster.spec import EtcdClusterSpec
+from etcd_operator.core.kube.names import ACCEPT_SHARED_ROOT, ACCEPTS_CLIENTS, RESTART, SHARED_ROOT
 from etcd_operator.core.pki.inspection import load_key
 from etcd_operator.core.pki.issuing import KeyPair, generate_ca
-from model.scenarios.access.certificates import request_rotation
+from model.scenarios.access.certificates import RENEWAL_DUE, request_rotation
 from model.scenarios.access.tenants import BATCH, TENANTS, WEB, allows, apply, crash_after_each_write, processes, status
 from model.scenarios.builders import condition, run, run_until
 from model.scenarios.builders_access import controlled
+from model.simulator.issuer import IssuerWorld
 from model.simulator.tls import is_trusted
 from model.simulator.world import World
 from support.manifests import secret_data
 
 MANAGED = {"rotationGracePeriod": "0s"}
 PROVIDED = {**MANAGED, "mode": "Provided", "secretRef": {"name": "our-ca"}}
+SHOP = {"name": "web", "namespaces": ["shop"]}
+COPY = "ns.a-client-web"
 
 
 @pytest.fixture
@@ -72,6 +77,17 @@ def renewed_with_same_key(ca: KeyPair) -> KeyPair:
     )
     renewed = builder.sign(load_key(ca.key_pem), hashes.SHA256())
     return KeyPair(cert_pem=renewed.public_bytes(serialization.Encoding.PEM), key_pem=ca.key_pem)
+
+
+def create_shop(world: World) -> None:
+    world.store.create({"kind": "Namespace", "metadata": {"name": "shop", "labels": {ACCEPTS_CLIENTS: "ns"}}})
+
+
+def assert_renewed(world: World, secret: str) -> None:
+    before = secret_data(world.store.get("Secret", secret))["tls.crt"]
+    world.tick(RENEWAL_DUE.total_seconds())
+    world.settle()
+    assert secret_data(world.store.get("Secret", secret))["tls.crt"] != before
 
 
 def degraded_message(world: World, reason: str) -> str:
@@ -175,7 +191,21 @@ def test_user_can_accept_the_root_certificates_of_one_ca(world: World) -> None:
     assert (status(world)["phase"], condition(world, "Degraded")["status"]) == ("Enforced", "False")
 
 
-# Specs that the API server accepts only if they were stored by release 0.1.0
+@pytest.mark.parametrize("permissions", [WEB["permissions"], []], ids=["managed user", "own user"])
+def test_first_copy_waits_until_etcd_checks_permissions(world: World, permissions: list[Any]) -> None:
+    create_shop(world)
+    apply(world, {"name": "web"}, enabled=False, version="3.7.3")
+    world.edit("EtcdCluster", "a", {"spec": {"version": "3.5.37"}})  # The operator refuses this downgrade.
+    clients = [{**SHOP, "permissions": permissions}]
+    world.edit("EtcdCluster", "a", {"spec": {"accessControl": {"enabled": True}, "clients": clients}})
+    run(world, 20)
+    assert (status(world)["phase"], world.store.get("Secret", COPY)) == ("Pending", None)
+    world.edit("EtcdCluster", "a", {"spec": {"version": "3.7.5"}})
+    run_until(world, lambda: world.store.get("Secret", COPY) is not None)
+    assert not allows(world, "web", "/registry/secrets/a")
+
+
+# Specs that the API server accepts only if they were stored by an earlier release
 
 
 def test_binding_namespaces_without_access_control_need_consent(world: World) -> None:
@@ -185,6 +215,40 @@ def test_binding_namespaces_without_access_control_need_consent(world: World) ->
     world.edit("EtcdCluster", "a", {"spec": {"accessControl": {"allowRootForBindings": True}}})
     world.settle()
     assert (condition(world, "Degraded")["status"], processes(world)) == ("False", before)
+
+
+@pytest.mark.parametrize("prefix", [None, "/", pytest.param("", marks=pytest.mark.slow)])
+def test_client_with_all_keys_in_another_namespace_needs_consent(world: World, prefix: str | None) -> None:
+    create_shop(world)
+    client = SHOP if prefix is None else {**SHOP, "permissions": [{"prefix": prefix, "access": "Read"}]}
+    world.apply(controlled(client, enabled=prefix is not None))
+    assert "spec.accessControl.allowRootForBindings" in degraded_message(world, "RootCertificateShared")
+    assert_renewed(world, COPY)
+    world.edit("EtcdCluster", "a", {"spec": {"accessControl": {"allowRootForBindings": True}}})
+    world.settle()
+    assert condition(world, "Degraded")["status"] == "False"
+
+
+@pytest.mark.parametrize(("client", "enabled"), [(WEB | SHOP, True), ({**SHOP, "namespaces": ["ns"]}, False)])
+def test_confined_or_local_client_needs_no_consent(world: World, client: dict[str, Any], enabled: bool) -> None:
+    create_shop(world)
+    apply(world, client, enabled=enabled)
+    assert condition(world, "Degraded")["status"] == "False"
+
+
+@pytest.mark.parametrize(
+    ("side", "secret"), [("client", "a-client"), pytest.param("peer", "a-peer", marks=pytest.mark.slow)]
+)
+def test_cluster_issuer_needs_consent(side: str, secret: str) -> None:
+    with closing(IssuerWorld()) as world:
+        source = {"mode": "Issuer", "issuerRef": {"name": "corp", "kind": "ClusterIssuer"}}
+        world.apply(EtcdClusterSpec.model_validate({"members": 1, "tls": {side: source}}))
+        assert f"spec.tls.{side}.allowClusterIssuer" in degraded_message(world, "RootCertificateShared")
+        assert_renewed(world, secret)
+        before = processes(world)
+        world.edit("EtcdCluster", "a", {"spec": {"tls": {side: {"allowClusterIssuer": True}}}})
+        world.settle()
+        assert (condition(world, "Degraded")["status"], processes(world)) == ("False", before)
 
 
 def test_cluster_with_unenforced_permissions_is_still_operated(world: World) -> None:

@@ -239,7 +239,7 @@ class User:
             issuer = cluster if client_ca == "Issuer" else "shared"
             if issuer not in self._world.issuers:
                 self._world.issuers[issuer] = Issuer(hierarchy(self._world.now))
-            fields |= {"mode": "Issuer", "issuerRef": {"name": issuer, "kind": client_ca}}
+            fields |= {"mode": "Issuer", "issuerRef": {"name": issuer, "kind": client_ca}, "allowClusterIssuer": True}
         return fields
 
     def _create_secrets(self, cluster: str) -> None:

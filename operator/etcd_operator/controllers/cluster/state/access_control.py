@@ -373,6 +373,15 @@ def clients_with_certificates(state: ClusterState) -> list[ClientAccess]:
     return [client for client in clients if client.name not in withheld and uses_certificate(state, client)]
 
 
+def may_get_first_copy(state: ClusterState, client: str) -> bool:
+    """Whether another namespace may get the client's Secret. Access control in the spec must have reached etcd."""
+    settings, store = state.observed.cluster.spec.access_control, state.observed.auth
+    if not settings.enabled or settings.allow_root_for_bindings:
+        return True
+    is_enforced = store is not None and store.status.enabled
+    return is_enforced and all(_is_confined(state, user) for user in _client_users(state) if user.name == client)
+
+
 def depends_on_users(state: ClusterState) -> bool:
     """Whether the operator manages etcd's users, or withholds a client's certificate because of them."""
     if state.applied.wants_access_control or state.applied.access:

@@ -1,6 +1,13 @@
 """Builds `status.accessControl`, and reports clients that have too much access."""
 
-from etcd_operator.api.cluster.access import AccessControlPhase, AccessControlStatus, UserState, UserStatus
+from etcd_operator.api.cluster.access import (
+    KUBERNETES_PREFIX,
+    AccessControlPhase,
+    AccessControlStatus,
+    ClientAccess,
+    UserState,
+    UserStatus,
+)
 from etcd_operator.api.cluster.reasons import Reason
 from etcd_operator.controllers.cluster.operations.tls.ca_rotation import ca_rotation_reason
 from etcd_operator.controllers.cluster.state.access_control import (
@@ -11,6 +18,7 @@ from etcd_operator.controllers.cluster.state.access_control import (
     required_upgrade,
 )
 from etcd_operator.controllers.cluster.state.applied.access import stored_identities
+from etcd_operator.controllers.cluster.state.clients import copies_in_spec
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.proxies import describe_outdated_login
 from etcd_operator.controllers.cluster.state.shared_root import trusted_shared_ca
@@ -50,9 +58,13 @@ def _phase(state: ClusterState) -> AccessControlPhase:
 
 def excess_access_problem(state: ClusterState) -> Problem | None:
     """Report clients that have more access than the spec suggests, until the user changes something."""
-    spec = state.observed.cluster.spec
     if not state.applied.bootstrapped:
         return None
+    return _enforcement_problem(state) or _copied_client_problem(state) or _cluster_issuer_problem(state)
+
+
+def _enforcement_problem(state: ClusterState) -> Problem | None:
+    spec = state.observed.cluster.spec
     if not spec.access_control.enabled:
         return _open_access_problem(state)
     if minimum := required_upgrade(spec.version):
@@ -77,6 +89,45 @@ def _open_access_problem(state: ClusterState) -> Problem | None:
         )
         return Problem(reason=Reason.ROOT_CERTIFICATE_SHARED, message=message)
     return None
+
+
+def _copied_client_problem(state: ClusterState) -> Problem | None:
+    spec = state.observed.cluster.spec
+    if spec.access_control.allow_root_for_bindings:
+        return None
+    copied = copies_in_spec(state.observed.cluster, state.applied.names).values()
+    clients = [client for client in spec.clients if client.name in copied]
+    remedy = "Set spec.accessControl.enabled to true and give each client permissions"
+    if spec.access_control.enabled:
+        clients = [client for client in clients if _may_read_kubernetes_keys(client)]
+        remedy = "Limit its permissions to its own prefix"
+    if not clients:
+        return None
+    message = (
+        f"Client {list_names([client.name for client in clients])} gives other namespaces access to all keys, including"
+        f" Kubernetes Secrets. {remedy}, or consent with spec.accessControl.allowRootForBindings."
+    )
+    return Problem(reason=Reason.ROOT_CERTIFICATE_SHARED, message=message)
+
+
+def _may_read_kubernetes_keys(client: ClientAccess) -> bool:
+    return any(KUBERNETES_PREFIX.startswith(permission.prefix) for permission in client.permissions or ())
+
+
+def _cluster_issuer_problem(state: ClusterState) -> Problem | None:
+    tls = state.observed.cluster.spec.tls
+    fields = [
+        f"spec.tls.{side}.allowClusterIssuer"
+        for side, source in (("client", tls.client), ("peer", tls.peer))
+        if source.issuer_ref and source.issuer_ref.is_cluster_scoped and not source.allow_cluster_issuer
+    ]
+    if not fields:
+        return None
+    message = (
+        "The issuer is cluster-scoped, so anyone who may create a Certificate in any namespace can get access to all "
+        f"keys. Use an Issuer with its own root CA in this namespace, or consent with {' and '.join(fields)}."
+    )
+    return Problem(reason=Reason.ROOT_CERTIFICATE_SHARED, message=message)
 
 
 def _shared_root_problem(state: ClusterState) -> Problem | None:

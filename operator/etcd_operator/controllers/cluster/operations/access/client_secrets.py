@@ -10,7 +10,7 @@ from etcd_operator.api.cluster.access import ClientAccess
 from etcd_operator.controllers.cluster.operations.common.steps import CopySecret, Delete, DeleteCopy, Plan, Step
 from etcd_operator.controllers.cluster.operations.tls.issuance import leaf_secret_steps
 from etcd_operator.controllers.cluster.resources.secrets import client_copy, endpoint_data, named_client_leaf
-from etcd_operator.controllers.cluster.state.access_control import clients_with_certificates
+from etcd_operator.controllers.cluster.state.access_control import clients_with_certificates, may_get_first_copy
 from etcd_operator.controllers.cluster.state.clients import (
     allowed_copies,
     clients_by_name,
@@ -83,6 +83,8 @@ def sync_secret_copies(state: ClusterState) -> Plan | None:
         live = observed.client_secrets.copies.get(target)
         keys = CERTIFICATE_KEYS if data.get("tls.crt") else PASSWORD_KEYS
         if not set(keys) <= data.keys() or _must_skip_copy(state, target):
+            continue
+        if live is None and not may_get_first_copy(state, client):
             continue
         copy = client_copy(applied, client, target[0], {key: data[key] for key in keys})
         if live is not None and _has_other_credentials(live, keys):
