@@ -17,8 +17,14 @@ from etcd_operator.clients.kube.errors import Conflict, NotFound
 from etcd_operator.clients.kube.resources import ETCDBACKUPS
 from etcd_operator.clients.kube.restore_source import read_acceptances
 from etcd_operator.controllers.schedule.execute import RestoreAdmission, ScheduleExecutor
-from etcd_operator.controllers.schedule.key_check import KeyCheck
-from etcd_operator.controllers.schedule.observe import ReportFetcher, fetch_report, observe, with_expiry, with_recorder
+from etcd_operator.controllers.schedule.observe import (
+    KeyCheck,
+    ReportFetcher,
+    fetch_report,
+    observe,
+    with_expiry,
+    with_recorder,
+)
 from etcd_operator.controllers.schedule.plan.catalog import find_pause, refuted_backups
 from etcd_operator.controllers.schedule.plan.expiry import failed_expiry, is_expiry_due, plan_expiry
 from etcd_operator.controllers.schedule.plan.recorder import (

@@ -1,23 +1,35 @@
-"""Reads an EtcdBackupSchedule's EtcdCluster, its EtcdBackups and its recorder."""
+"""Reads an EtcdBackupSchedule's EtcdCluster, its EtcdBackups, its recorder, and the Secrets with private keys."""
 
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+import structlog
 from pydantic import TypeAdapter
 
 from etcd_operator.api.catalog import CatalogSummary
 from etcd_operator.api.schedule import SCHEDULE_LABEL, EtcdBackupSchedule
+from etcd_operator.api.store import Store
 from etcd_operator.clients.kube.backup_users import any_base_of, find_backup_users
 from etcd_operator.clients.kube.cache import Reader
+from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.clusters import read_cluster
-from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, PODS, PVCS
+from etcd_operator.clients.kube.errors import KubeError
+from etcd_operator.clients.kube.resources import DEPLOYMENTS, ETCDBACKUPS, ETCDBACKUPSCHEDULES, PODS, PVCS
+from etcd_operator.clients.kube.restore_source import read_identity
 from etcd_operator.clients.kube.warning_events import list_warnings
 from etcd_operator.clients.progress import fetch_json
 from etcd_operator.controllers.schedule.plan.backups import parse_backup_record, sort_backups
 from etcd_operator.controllers.schedule.plan.expiry import expiry_pod_name, expiry_run, is_expiry_due
+from etcd_operator.controllers.schedule.plan.private_keys import (
+    RECHECK_INTERVAL,
+    RECHECK_INTERVAL_AFTER_PROBLEM,
+    RequiredKey,
+    find_key_problem,
+    required_keys,
+)
 from etcd_operator.controllers.schedule.plan.replay_check import find_due_test
 from etcd_operator.controllers.schedule.plan.store_check import is_store_check_needed, store_check_task
 from etcd_operator.controllers.schedule.resources import destination_digest, recorder_name, recorder_selector
@@ -31,6 +43,7 @@ from etcd_operator.core.helper.protocol import PROGRESS_PORT
 from etcd_operator.core.helper.status import has_started
 from etcd_operator.core.kube.names import SETTINGS_DIGEST, Manifest
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
+from etcd_operator.core.problem import Problem
 from etcd_operator.core.store.continuous import MAX_REPORTED_SPANS, RecorderReport
 from etcd_operator.core.store.scheduled_names import parse_schedule_name
 from etcd_operator.core.store.segments import Recording
@@ -43,6 +56,8 @@ _REPORT = TypeAdapter(RecorderReport)
 
 #: Queries the pod with the given IP address. See `fetch_report`.
 ReportFetcher = Callable[[str], Awaitable[RecorderReport | None]]
+
+log = structlog.get_logger(__name__)
 
 
 async def observe(reader: Reader, raw: Manifest, now: datetime) -> Observation:
@@ -152,3 +167,43 @@ async def fetch_report(address: str, port: int = PROGRESS_PORT) -> RecorderRepor
     if report.listing and not 0 <= report.listing.age_seconds < MAX_LISTING_AGE_SECONDS:
         return None
     return report if is_valid and len(spans) <= 2 * MAX_REPORTED_SPANS + 1 else None
+
+
+@dataclass(kw_only=True, slots=True)
+class KeyCheck:
+    """Compares the keys after each change of the schedule or of the required keys, and periodically."""
+
+    _inputs: object = None
+    _problem: Problem | None = None
+    _due_at: datetime | None = None
+
+    async def check(self, kube: Kube, reader: Reader, observed: Observation) -> Problem | None:
+        """Return the last known problem. A failed read keeps it, so that the check cannot stop backups."""
+        metadata = observed.schedule.metadata
+        try:
+            keys = required_keys(observed, await _read_rebuild_store(reader, observed))
+            inputs = (keys, metadata.resource_version)
+            if inputs != self._inputs or self._due_at is None or self._due_at <= observed.at:
+                self._problem = await _find_first_problem(kube, metadata.namespace, keys)
+                self._inputs = inputs
+                self._due_at = observed.at + (RECHECK_INTERVAL_AFTER_PROBLEM if self._problem else RECHECK_INTERVAL)
+        except KubeError as error:
+            log.warning("key_check.failed", error=str(error))
+        return self._problem
+
+
+async def _read_rebuild_store(reader: Reader, observed: Observation) -> Store | None:
+    """Return the store whose latest data the cluster restores when it is created again, if any."""
+    cluster = observed.cluster.managed
+    source = cluster.spec.bootstrap.from_ if cluster else None
+    if source is None or not source.is_latest:
+        return None
+    if source.schedule_ref is None:
+        return source.store
+    raw = await reader.get(ETCDBACKUPSCHEDULES, observed.schedule.metadata.namespace, source.schedule_ref.name)
+    return Store.model_validate(raw["spec"]["store"]) if raw else None
+
+
+async def _find_first_problem(kube: Kube, namespace: str, keys: list[RequiredKey]) -> Problem | None:
+    secrets = {item: await read_identity(kube, namespace, item) for item in {key.decryption for key in keys}}
+    return next(filter(None, (find_key_problem(key, secrets[key.decryption]) for key in keys)), None)

@@ -9,7 +9,7 @@ import pytest
 from etcd_operator.api.cluster.spec import EtcdClusterSpec
 from etcd_operator.clients.kube.client import Kube
 from etcd_operator.clients.kube.resources import Resource
-from etcd_operator.controllers.schedule.key_check import KeyCheck
+from etcd_operator.controllers.schedule.observe import KeyCheck
 from etcd_operator.controllers.schedule.plan.private_keys import RECHECK_INTERVAL
 from etcd_operator.controllers.schedule.state.observation import Observation
 from etcd_operator.core.kube.names import Manifest
