@@ -85,7 +85,7 @@ async def fill_store(folder: Path, namespace: str, cause: str) -> None:
         now_ms = to_milliseconds(datetime.now(UTC))
         span = Span(timeline=timeline, first_revision=1500, last_revision=1600, since_ms=now_ms, until_ms=now_ms)
         (folder / "s.segments").mkdir()
-        (folder / "s.segments" / Segment(span=span, checksum="0" * 32, is_encrypted=False).name).touch()
+        (folder / "s.segments" / Segment(span=span, checksum="0" * 32, is_encrypted=False).name).write_bytes(b"?")
 
 
 def cluster_manifest(bootstrap: Manifest) -> Manifest:

@@ -50,7 +50,9 @@ async def recording(plugin: Plugin, kubectl: Kubectl, store: Path, tmp_path: Pat
         timeline=f"{plugin.namespace}.e1", first_revision=1003, last_revision=1042, since_ms=now_ms, until_ms=now_ms
     )
     (tmp_path / "backups" / "s.segments").mkdir()
-    (tmp_path / "backups" / "s.segments" / Segment(span=span, checksum="0" * 32, is_encrypted=False).name).touch()
+    (tmp_path / "backups" / "s.segments" / Segment(span=span, checksum="0" * 32, is_encrypted=False).name).write_bytes(
+        b"?"
+    )
 
 
 def restore(plugin: Plugin, *flags: str | Path) -> tuple[Manifest, str]:

@@ -67,9 +67,9 @@ def list_stored_backups(
     """
     cluster = _find_cluster(kubectl, name, place)
     agent = _choose_agent(kubectl, image)
-    catalog, damaged = read_catalog(kubectl, place.store, cluster, agent, verify=verify)
+    catalog, is_remembered = read_catalog(kubectl, place.store, cluster, agent, verify=verify)
     query = _latest_query(kubectl, place, cluster)
-    _report_catalog(catalog, damaged, query, store_url(place.store), verify=verify, output=output)
+    _report_catalog(catalog, is_remembered, query, store_url(place.store), verify=verify, output=output)
 
 
 def list_local_backups(store_path: Path, *, verify: bool, output: Output | None) -> None:
@@ -85,7 +85,7 @@ def list_local_backups(store_path: Path, *, verify: bool, output: Output | None)
 
 
 def _report_catalog(
-    catalog: Catalog, damaged: Sequence[str], query: Query, url: str, *, verify: bool, output: Output | None
+    catalog: Catalog, is_remembered: bool, query: Query, url: str, *, verify: bool, output: Output | None
 ) -> None:
     _print_catalog(query.part_of(catalog), query, url, is_verified=verify, output=output)
     backups = query.part_of(catalog).backups
@@ -93,10 +93,14 @@ def _report_catalog(
         terminal.note(f"The store also has {count_of(count, 'backup')} of other clusters. To list all, pass --store.")
     if files := query.part_of(catalog).unrecognized_files:
         terminal.note("\nThis release cannot read these files:\n" + "\n".join(f"  {file}" for file in files))
+    if damaged := query.part_of(catalog).damaged_files:
+        terminal.note(f"\nThese files are damaged: {list_names(damaged)}. The recovery windows show what is intact.")
+    if not is_remembered:
+        terminal.note("Later listings can miss this damage, because the store did not accept a marker.")
     if verify and (count := sum(bool(backup.problem) for backup in backups)):
         raise CommandError(f"{count} of {count_of(len(backups), 'backup')} cannot be restored.")
-    if damaged:
-        raise CommandError(f"These files are damaged: {list_names(damaged)}. The recovery windows show what is intact.")
+    if verify and catalog.damaged_files:
+        raise CommandError(f"{catalog.describe_damaged_files()} If you have an intact copy, put it back.")
     if verify:
         terminal.note("Checksums need no private key. To prove that you can restore, run kubectl etcd verify.")
 
@@ -175,8 +179,8 @@ def _print_catalog(catalog: Catalog, query: Query, url: str, *, is_verified: boo
 
 def read_catalog(
     kubectl: Kubectl, store: Store, cluster: ProtectedEtcd, agent: HelpersStatus, *, verify: bool = False
-) -> tuple[Catalog, list[str]]:
-    """List the store with a temporary pod. With `verify`, also return the damaged segments. Raises `CommandError`."""
+) -> tuple[Catalog, bool]:
+    """List the store with a temporary pod, and return the result of `parse_log`. Raises `CommandError`."""
     task = _store_task(store, cluster, *_list_arguments(verify=verify))
     deadline = _VERIFY_DEADLINE_SECONDS if verify else _DEADLINE_SECONDS
     pod = with_pull_secrets(task.build_pod(agent.image, {}, activeDeadlineSeconds=deadline), agent.pull_secrets)

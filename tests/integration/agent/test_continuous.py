@@ -293,7 +293,7 @@ async def test_verification_ends_the_window_at_a_damaged_segment(lab: Lab, capsy
     for verify in (False, True):
         await print_catalog(lab.store, verify=verify)
         logs.append(parse_log(capsys.readouterr().out))
-    assert [damaged for _, damaged in logs] == [[], [f"{lab.segment_folder.name}/{path.name}"]]
+    assert [catalog.damaged_files for catalog, _ in logs] == [[], [f"{lab.segment_folder.name}/{path.name}"]]
     unverified, verified = (windows_of(catalog).get(SCHEDULE, ()) for catalog, _ in logs)
     assert unverified[-1].end is not None
     assert all(window.end and window.end < unverified[-1].end for window in verified)

@@ -83,8 +83,8 @@ def latest_point() -> Point:
 
 def test_catalog_survives_the_log() -> None:
     found = replace(catalog(), has_unreadable_files=True)
-    summary = format_summary(found, ["s.segments/x"])
-    assert parse_log(f"{format_backup(found.backups[0], 1, 1)}\n{summary}\n") == (found, ["s.segments/x"])
+    summary = format_summary(found, is_remembered=False)
+    assert parse_log(f"{format_backup(found.backups[0], 1, 1)}\n{summary}\n") == (found, False)
     with pytest.raises(ValueError, match="only 0 of 1 backups"):
         parse_log(summary)
 

@@ -34,8 +34,8 @@ from etcd_operator.agent.apiserver.processes import ProcessID
 from etcd_operator.agent.apiserver.record import ReplacementRecord, ReplacementStore, digest
 from etcd_operator.agent.replay.codec import Record, SegmentEncoder
 from etcd_operator.agent.replay.pack_index import IndexEncoder, SegmentWrites
-from etcd_operator.agent.replay.pack_table import encode_table
 from etcd_operator.agent.store.folder import Folder
+from etcd_operator.agent.store.pack_table import encode_table
 from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.api.base import API_VERSION
 from etcd_operator.clients.etcd.history import WatchedRevision

@@ -13,6 +13,7 @@ from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.reading import stored_manifest
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, UID_VARIABLE, data_name
+from etcd_operator.core.store.damage_markers import damage_marker
 from etcd_operator.core.store.metadata import manifest_name
 from etcd_operator.core.store.presence import first_upload_name
 
@@ -29,8 +30,9 @@ async def remove(store: BackupStore, name: str, *, backup: str) -> dict[str, Any
     # An incomplete backup has no manifest that says whether it is encrypted.
     data_files = [data_name(name, backup, encrypted=encrypted) for encrypted in (False, True)]
     names += [*data_files, manifest.data_name] if manifest and is_ours else data_files
-    with suppress(StoreError):  # Only the failed attempts in a locked store have other names.
-        names += [file for file in await store.list() if first_upload_name(file) in data_files]
+    with suppress(StoreError):  # Few backups have a damage marker, or failed attempts in a locked store.
+        others = [*data_files, damage_marker(name)] if is_ours else data_files
+        names += [file for file in await store.list() if first_upload_name(file) in others]
     return {"deleted": is_ours, "freed": await store.delete(*dict.fromkeys(names))}
 
 

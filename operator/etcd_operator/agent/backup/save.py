@@ -203,7 +203,9 @@ async def _survey(task: Task, store: BackupStore, result: dict[str, Any]) -> dic
             if manifest_name(task.name) not in files:
                 raise StoreError("The listing lacks this backup, so it is not up to date.")
             result["missing"] = encode_missing(task.expected, present_backups(files))
-            if task.schedule and (catalog := await Survey(task.schedule, cluster).read(store, files)):
+            if catalog := await Survey(task.schedule, cluster).read(store, files):
+                result["missing"] = encode_missing(task.expected, present_backups(files, catalog.damaged_backups))
+            if catalog and task.schedule:
                 result["orphaned"] = count_orphaned(catalog, task.schedule, cluster, set(task.expected))
                 room = MAX_RESULT_BYTES - encoded_bytes(result)
                 result["catalog"] = summarize(catalog, task.schedule, cluster, max_bytes=room)

@@ -15,6 +15,7 @@ from etcd_operator.agent.store.catalog import read_catalog
 from etcd_operator.agent.store.errors import ObjectLockedError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.survey import Survey
+from etcd_operator.core.store.damage_markers import damage_marker
 from etcd_operator.core.store.expiry import ExpiryTask, find_expired, find_released_segments
 from etcd_operator.core.store.listing import Catalog
 from etcd_operator.core.store.metadata import manifest_name
@@ -38,11 +39,13 @@ async def delete_backups(store: BackupStore, catalog: Catalog, names: Sequence[s
     """
     for task in find_released_segments(catalog, set(names)):
         await prune(task, store)
-    data_files = [match for file in await store.list() if (match := DATA_NAME.fullmatch(file))]
+    files = await store.list()
+    data_files = [match for file in files if (match := DATA_NAME.fullmatch(file))]
     lock = None
     for name in names:
         try:
-            await store.delete(*(match[0] for match in data_files if match[1] == name), manifest_name(name))
+            markers = files.keys() & {damage_marker(name)}
+            await store.delete(*(match[0] for match in data_files if match[1] == name), *markers, manifest_name(name))
             print(f"Deleted backup {name}.", flush=True)
         except ObjectLockedError as error:  # A legal hold on one backup must not block the deletion of the others.
             lock = error

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeVar
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.replay.codec import checksum_of
 from etcd_operator.agent.replay.fetch import check_node_space
+from etcd_operator.agent.store.checksums import checksum_of
 from etcd_operator.core.store.continuous import (
     BUFFER_PATH,
     MAX_BUFFER_BYTES,

@@ -8,7 +8,7 @@ from typing import Final
 
 from etcd_operator.agent.continuous.buffer import SegmentBuffer
 from etcd_operator.agent.continuous.packer import PACK_SECONDS, FinishedPack, Packer
-from etcd_operator.agent.replay.codec import verify_checksum
+from etcd_operator.agent.store.checksums import verify_checksum
 from etcd_operator.agent.store.errors import ObjectLockedError
 from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import read_segment, stored_name

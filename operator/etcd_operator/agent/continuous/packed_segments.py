@@ -11,11 +11,12 @@ from typing import Final
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous.prune import delete_files
-from etcd_operator.agent.replay.codec import checksum_of, verify_checksum
-from etcd_operator.agent.replay.pack_table import PackTable, decode_table
+from etcd_operator.agent.store.checksums import checksum_of, verify_checksum
+from etcd_operator.agent.store.damage import check_file, write_markers
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError
 from etcd_operator.agent.store.interface import BackupStore, Readable
-from etcd_operator.agent.store.segments import scan_files, stored_name
+from etcd_operator.agent.store.pack_table import PackTable, decode_table
+from etcd_operator.agent.store.segments import damage_markers, scan_files, stored_name
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.store.segments import Pack, Segment, Span, segment_folder, to_milliseconds
 
@@ -64,6 +65,9 @@ async def _delete_segments_of(store: BackupStore, schedule: str, pack: Pack) -> 
         if isinstance(error, StoreError) and not isinstance(error, ObjectNotFoundError):
             raise
         print(f"Pack {pack.name} is not usable, so its segments stay loose. {error}", flush=True)
+        if isinstance(error, DamagedError):
+            findings = await check_file(store, stored_name(schedule, pack.name), pack, pack.size_bytes, None)
+            await write_markers(store, damage_markers(schedule, findings.damaged))
         return True
     *others, last = (stored_name(schedule, entry.segment.name) for entry in table.segments)
     return await delete_files(store, others) and await delete_files(store, [last])

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 
 from etcd_operator.agent.replay.codec import Record
 from etcd_operator.agent.replay.pack_index import IndexEncoder, SegmentWrites
-from etcd_operator.agent.replay.pack_table import encode_table
+from etcd_operator.agent.store.pack_table import encode_table
 from etcd_operator.core.store.segments import Pack, Segment, Span
 
 PACK_SECONDS: Final = 3600

@@ -14,6 +14,7 @@ from etcd_operator.agent.store.interface import BackupStore
 from etcd_operator.agent.store.segments import stored_name
 from etcd_operator.core.helper.protocol import PRUNE_VARIABLE
 from etcd_operator.core.store.continuous import PruneTask
+from etcd_operator.core.store.damage_markers import marked_name
 from etcd_operator.core.store.segments import Pack, Segment, segment_folder
 
 MAX_CONCURRENT_DELETIONS: Final = 4
@@ -26,10 +27,14 @@ async def prune(task: PruneTask, store: BackupStore) -> None:
         StoreError: The store fails, or denies a deletion.
     """
     async for names in store.scan(segment_folder(task.schedule)):
-        for parse in (Segment.parse, Pack.parse):  # The lock of a pack ends later than those of its segments.
-            files = (file for file in map(parse, names) if file and file.span.timeline == task.timeline)
-            expired = [file.name for file in files if file.span.last_revision < task.revision]
+        for parse in (Segment.parse, Pack.parse, _parse_marked):  # Their locks end in this order.
+            spans = {name: file.span for name in names if (file := parse(name)) and file.span.timeline == task.timeline}
+            expired = [name for name, span in spans.items() if span.last_revision < task.revision]
             await delete_files(store, [stored_name(task.schedule, name) for name in expired])
+
+
+def _parse_marked(marker: str) -> Segment | Pack | None:
+    return Segment.parse(marked_name(marker)) or Pack.parse(marked_name(marker))
 
 
 async def delete_files(store: BackupStore, names: Sequence[str]) -> bool:

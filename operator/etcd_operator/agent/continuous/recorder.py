@@ -501,7 +501,7 @@ class Recorder:
         except Exception as error:  # noqa: BLE001 - anyone who can write to the store can cause unforeseen errors
             print(f"Cannot list the backups: {error!r}", flush=True)
             return
-        present = tuple(sorted(present_backups(files)))
+        present = tuple(sorted(present_backups(files, catalog.damaged_backups if catalog else ())))
         self._listing = Listing(present=present if len(present) <= MAX_REPORTED else None, catalog=summary)
         self._listed_at = started_at
 
@@ -524,7 +524,7 @@ class Recorder:
             self._store_problem = ""
 
     async def _list_markers(self) -> None:
-        """Notice new invalid markers of the current timeline, after which the schedule takes a base backup."""
+        """Notice new markers and damage in the current timeline, after which the schedule takes a base backup."""
         if self._marker_listings_to_skip:
             self._marker_listings_to_skip -= 1
             return
@@ -537,6 +537,8 @@ class Recorder:
             return
         assert self._recording is not None
         self._recording = self._recording.with_files(span.invalid_marker for span in folder.recording.invalid)
+        if not set(folder.recording.damaged).issubset(self._recording.damaged):
+            await self._list_segments()  # Only a full listing shows whether other files have these revisions.
         self._marker_listings_to_skip = folder.name_count // self._marker_budget_names
 
     async def _pause_after(self, error: Exception) -> None:

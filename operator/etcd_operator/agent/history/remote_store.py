@@ -20,7 +20,7 @@ from pydantic_core import to_json
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.store.backends import open_store
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, is_refusal
-from etcd_operator.agent.store.interface import ReadOnlyStore, Skip
+from etcd_operator.agent.store.interface import FileInfo, ReadOnlyStore, Skip
 from etcd_operator.agent.store.segments import scan_files
 from etcd_operator.core.helper.protocol import IDENTITY_VARIABLE, ErrorCode, Failed, parse_result
 from etcd_operator.core.store.segments import schedule_of_folder
@@ -144,8 +144,9 @@ class RemoteStore:
     async def folders(self) -> Sequence[str]:
         return tuple(await self._request("folders"))
 
-    async def list(self) -> dict[str, datetime]:
-        return {name: datetime.fromisoformat(time) for name, time in (await self._request("list")).items()}
+    async def list(self) -> dict[str, FileInfo]:
+        files = await self._request("list")
+        return {name: FileInfo(datetime.fromisoformat(time), size_bytes) for name, (time, size_bytes) in files.items()}
 
 
 @asynccontextmanager

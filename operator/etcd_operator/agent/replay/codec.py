@@ -1,6 +1,5 @@
 """The content of a segment: a record for each revision, compressed with zstd, then optionally encrypted with age."""
 
-import hashlib
 import io
 import struct
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,6 +11,7 @@ from aetcd import rpc
 from google.protobuf.message import DecodeError
 
 from etcd_operator.agent.common.errors import AgentError
+from etcd_operator.agent.store.checksums import checksum_of, verify_checksum
 from etcd_operator.agent.store.stream import ZSTD_LEVEL, DamagedError
 from etcd_operator.clients.etcd.history import WatchedRevision
 from etcd_operator.core.compression import zstd
@@ -19,7 +19,7 @@ from etcd_operator.core.etcd.auth import decode_owner_role
 from etcd_operator.core.etcd.fingerprint import without_key_count
 from etcd_operator.core.helper.protocol import ErrorCode
 from etcd_operator.core.store.owners import OwnerRoles
-from etcd_operator.core.store.segments import CHECKSUM_CHARS, Segment, Span
+from etcd_operator.core.store.segments import Segment, Span
 
 #: Starts every segment. Another format needs another value.
 _MAGIC: Final = b"etcd-segment-1\n"
@@ -106,16 +106,6 @@ def encrypt(content: bytes, recipients: Sequence[str]) -> bytes:
     """Encrypt for age public keys. Without any, return the content unchanged."""
     keys = [pyrage.x25519.Recipient.from_str(key) for key in recipients]
     return bytes(pyrage.encrypt(content, keys)) if keys else content
-
-
-def checksum_of(content: bytes) -> str:
-    return hashlib.sha256(content).hexdigest()[:CHECKSUM_CHARS]
-
-
-def verify_checksum(segment: Segment, content: bytes) -> None:
-    """Raise `DamagedError` unless the content belongs to the name. This needs no private key."""
-    if checksum_of(content) != segment.checksum:
-        raise DamagedError("It does not match the checksum in its name.")
 
 
 def decrypt(segment: Segment, content: bytes, identities: Sequence[Any]) -> bytes:

@@ -23,12 +23,14 @@ from etcd_operator.agent.common.progress import Progress, served_progress
 from etcd_operator.agent.replay.merging import MergeTarget, merge_segments
 from etcd_operator.agent.replay.spool import Spool
 from etcd_operator.agent.store.backends import open_store
+from etcd_operator.agent.store.damage import StoredDamageError
 from etcd_operator.agent.store.errors import ObjectNotFoundError, translate_store_errors
 from etcd_operator.agent.store.interface import Readable, SegmentStore
 from etcd_operator.agent.store.reading import read_stored_snapshot, restorable_manifest
-from etcd_operator.agent.store.segments import SegmentListing
+from etcd_operator.agent.store.segments import SegmentListing, marking_damage
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, REVISION_VARIABLE, SCRATCH_TLS, ErrorCode
+from etcd_operator.core.store.damage_markers import damage_marker
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.restore_history import format_history, inherited_entries
 
@@ -121,7 +123,8 @@ async def download_base(
                 " Another backup may reach the same point. Find one among the store's backups, "
                 f"{target.advice} {target.revision}."
             )
-        raise AgentError(ErrorCode.BACKUP_DAMAGED, message, retryable=False) from error
+        markers = [damage_marker(manifest.name)] if isinstance(error, DamagedError) else []
+        raise StoredDamageError(ErrorCode.BACKUP_DAMAGED, message, markers) from error
     file.flush()
     file.seek(0)
 
@@ -134,7 +137,7 @@ async def main(path: Path) -> dict[str, Any]:
     check_node_space(path.parent, manifest.snapshot_bytes)
     write_identity(path.parent / SCRATCH_TLS)
     try:
-        async with served_progress() as progress:
+        async with served_progress() as progress, marking_damage(store):
             return await fetch(store, name, path, progress)
     except AgentError as error:
         # A permanent failure of the Job marks the backup as unusable. A missing or wrong key is no proof of that.

@@ -12,8 +12,9 @@ from typing import Any, Final, NamedTuple
 
 import pyrage
 
-from etcd_operator.agent.replay.codec import Record, checksum_of, encrypt
-from etcd_operator.agent.replay.pack_table import PackTable
+from etcd_operator.agent.replay.codec import Record, encrypt
+from etcd_operator.agent.store.checksums import checksum_of
+from etcd_operator.agent.store.pack_table import PackTable
 from etcd_operator.agent.store.stream import DamagedError, decompress_at_most
 from etcd_operator.core.compression import zstd
 from etcd_operator.core.keyspace.objects import is_terminating, may_be_object

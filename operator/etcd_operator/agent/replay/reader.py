@@ -22,9 +22,17 @@ from etcd_operator.agent.replay.downloads import Content, Downloader, Request
 from etcd_operator.agent.replay.pack_index import IndexedWrite
 from etcd_operator.agent.replay.spool import Spool
 from etcd_operator.agent.replay.unpacking import Entry, IndexQuery, Outline, Unpacker, Unusable, sort_key
+from etcd_operator.agent.store.checksums import ChecksumError
 from etcd_operator.agent.store.encryption import mounted_identities
 from etcd_operator.agent.store.errors import StoreError
-from etcd_operator.agent.store.segments import SegmentListing, StoredFile, StoredPack, UnusableSegmentError, stored_name
+from etcd_operator.agent.store.segments import (
+    SegmentListing,
+    StoredFile,
+    StoredPack,
+    UnusableSegmentError,
+    damage_markers,
+    stored_name,
+)
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.etcd.fingerprint import can_be_same_revision, without_key_count
 from etcd_operator.core.store.branches import Branch, find_route
@@ -214,8 +222,10 @@ class SegmentReader:
         earlier = (stored.span for stored in self._files if stored.span.last_revision <= nearest_revision)
         since_ms = max((span.until_ms for span in earlier), default=0)
         markers = []
-        for stored, cause in _holding(nearest_revision + 1, problems):
-            if isinstance(cause, DamagedError):
+        for stored, cause in problems:
+            if isinstance(cause, ChecksumError):
+                markers += damage_markers(stored.schedule, stored.names)
+            elif isinstance(cause, DamagedError) and nearest_revision + 1 in stored.span.revisions:
                 # Within a pack, the previous segment ends when this one starts.
                 after_ms = max(since_ms, stored.span.since_ms if stored.pack else 0)
                 span = replace(stored.span, first_revision=nearest_revision + 1, since_ms=after_ms)

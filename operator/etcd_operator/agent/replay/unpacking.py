@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.replay.pack_index import IndexedWrite, PackIndex, UnusableIndexError, decode_index
-from etcd_operator.agent.replay.pack_table import PackTable, decode_table
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, is_refusal
 from etcd_operator.agent.store.interface import SegmentStore
+from etcd_operator.agent.store.pack_table import PackTable, read_table
 from etcd_operator.agent.store.prefetch import Download, prefetch
 from etcd_operator.agent.store.segments import StoredFile, StoredPack, StoredSegment, parse_files
 from etcd_operator.agent.store.stream import DamagedError
@@ -151,7 +151,7 @@ class Unpacker:
         if isinstance(head, Unusable):
             return await self._replace(stored, head)
         try:
-            table = await self._decode_table(stored, head)
+            table = await read_table(self._store, stored.path, stored.pack, head)
         except (AgentError, DamagedError) as error:
             return await self._replace(stored, Unusable.of(stored, error))
         segments = [
@@ -165,15 +165,6 @@ class Unpacker:
         except UnusableIndexError:
             return list(map(Entry, segments))
         return [Entry(segment, partial(index.outline, position)) for position, segment in enumerate(segments)]
-
-    async def _decode_table(self, stored: StoredPack, head: bytes) -> PackTable:
-        pack = stored.pack
-        try:
-            return decode_table(pack, head[: pack.table_bytes])
-        except DamagedError:
-            return decode_table(
-                pack, await self._store.read_range(stored.path, pack.table_copy_offset, pack.size_bytes)
-            )
 
     def _search_index(self, table: PackTable, content: bytes, query: IndexQuery) -> _SearchedIndex:
         return _SearchedIndex(decode_index(table, content, self._identities), query)

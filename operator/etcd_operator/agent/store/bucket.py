@@ -32,7 +32,13 @@ from etcd_operator.agent.store.errors import (
     may_reject_checksum,
     translate_store_errors,
 )
-from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES, SCAN_PAGE_NAMES, Skip
+from etcd_operator.agent.store.interface import (
+    MAX_SMALL_OBJECT_BYTES,
+    READ_CHUNK_BYTES,
+    SCAN_PAGE_NAMES,
+    FileInfo,
+    Skip,
+)
 from etcd_operator.agent.store.logins import Route, find_login
 from etcd_operator.agent.store.prefetch import Download, prefetch
 from etcd_operator.agent.store.settings import BucketSettings
@@ -343,7 +349,7 @@ class Bucket:
             paths = (await self._send(obstore.list_with_delimiter_async, directory or None))["common_prefixes"]
         return [path.removeprefix(self._prefix) for path in paths if path.startswith(self._prefix)]
 
-    async def list(self) -> dict[str, datetime]:
+    async def list(self) -> dict[str, FileInfo]:
         directory = self._prefix.rpartition("/")[0]
         with self._errors("list", ""):
             found = await self._send(obstore.list_with_delimiter_async, directory or None)
@@ -351,7 +357,7 @@ class Bucket:
         if self._settings.endpoint and not (objects or found["common_prefixes"]):
             await self._check_is_store()
         return {
-            entry["path"].removeprefix(self._prefix): entry["last_modified"]
+            entry["path"].removeprefix(self._prefix): FileInfo(entry["last_modified"], entry["size"])
             for entry in objects
             if entry["path"].startswith(self._prefix)
         }

@@ -4,16 +4,16 @@ import asyncio
 import re
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.store.errors import is_refusal
-from etcd_operator.agent.store.interface import ReadOnlyStore
+from etcd_operator.agent.store.interface import FileInfo, ReadOnlyStore
 from etcd_operator.agent.store.reading import describe_misplaced, stored_manifest
 from etcd_operator.agent.store.segments import SegmentListing
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.store.damage_markers import damage_marker
 from etcd_operator.core.store.listing import Catalog, StoredBackup
-from etcd_operator.core.store.metadata import BackupManifest, UnknownFormatError, manifest_name
+from etcd_operator.core.store.metadata import BackupManifest, UnknownFormatError, UnreadableManifestError, manifest_name
 from etcd_operator.core.store.presence import DATA_NAME
 
 MAX_CONCURRENT_READS = 8
@@ -23,8 +23,8 @@ _MANIFEST_NAME = re.compile(r"([a-z0-9.-]+)\.json")
 #: Any other file that is named like the data of a backup. A newer release may compress it differently.
 _OTHER_DATA_NAME = re.compile(r"([a-z0-9][a-z0-9.-]*)\.[0-9a-f]{8}\.db\.[\w.-]+", re.ASCII)
 
-#: The manifests that an earlier listing has read, by the name of the backup and the time when they were written.
-ManifestCache = dict[tuple[str, datetime], BackupManifest]
+#: The manifests that an earlier listing has read, by the name of the backup and the time and size of their file.
+ManifestCache = dict[tuple[str, FileInfo], BackupManifest]
 
 
 async def read_catalog(store: ReadOnlyStore, listing: SegmentListing | None = None) -> Catalog:
@@ -35,15 +35,15 @@ async def read_catalog(store: ReadOnlyStore, listing: SegmentListing | None = No
     return replace(catalog, recordings=await listing.read_recordings())
 
 
-async def read_backups(store: ReadOnlyStore, files: Mapping[str, datetime], cache: ManifestCache) -> Catalog:
+async def read_backups(store: ReadOnlyStore, files: Mapping[str, FileInfo], cache: ManifestCache) -> Catalog:
     """Return a catalog of the listed files without the segments, and update the cache. Raises `StoreError`."""
     data_files = {
         match[1]: file for file in files if (match := DATA_NAME.fullmatch(file) or _OTHER_DATA_NAME.fullmatch(file))
     }
     names = [match[1] for file in files if (match := _MANIFEST_NAME.fullmatch(file))]
-    for name, time in list(cache):
-        if files.get(manifest_name(name)) != time:
-            del cache[name, time]
+    for name, file in list(cache):
+        if files.get(manifest_name(name)) != file:
+            del cache[name, file]
     backups = []
     for start in range(0, len(names), _MAX_CONCURRENT_MANIFESTS):
         batch = names[start : start + _MAX_CONCURRENT_MANIFESTS]
@@ -55,15 +55,15 @@ async def read_backups(store: ReadOnlyStore, files: Mapping[str, datetime], cach
     return catalog.with_namespaces()
 
 
-def _without_manifest(name: str, file: str, files: Mapping[str, datetime]) -> StoredBackup:
+def _without_manifest(name: str, file: str, files: Mapping[str, FileInfo]) -> StoredBackup:
     """Describe data without a manifest. Even Object Lock lets anyone hide the manifest behind a delete marker."""
     problem = f"The backup is still running or has failed, or its file {manifest_name(name)} was deleted."
     if not DATA_NAME.fullmatch(file):
         problem = f"The file {file} has a format that this release cannot read."
-    return StoredBackup(name=name, time=timestamp(files[file]), manifest=None, problem=problem)
+    return StoredBackup(name=name, time=timestamp(files[file].modified_at), manifest=None, problem=problem)
 
 
-def _describe_renamed(name: str, manifest: BackupManifest, files: Mapping[str, datetime]) -> StoredBackup | None:
+def _describe_renamed(name: str, manifest: BackupManifest, files: Mapping[str, FileInfo]) -> StoredBackup | None:
     """Return None for a copy beside its original, and for a backup under a longer or shorter prefix."""
     if manifest_name(manifest.name) in files or name.endswith(manifest.name) or manifest.name.endswith(name):
         return None
@@ -76,7 +76,7 @@ def _position(backup: StoredBackup) -> tuple[str, int]:
 
 
 async def _describe(
-    store: ReadOnlyStore, name: str, files: Mapping[str, datetime], data_file: str, cache: ManifestCache
+    store: ReadOnlyStore, name: str, files: Mapping[str, FileInfo], data_file: str, cache: ManifestCache
 ) -> StoredBackup | None:
     key = name, files[manifest_name(name)]
     try:
@@ -84,18 +84,34 @@ async def _describe(
     except AgentError as error:
         if not is_refusal(error):
             raise
-        time = timestamp(files[manifest_name(name)])
-        is_backup = bool(data_file) or isinstance(error.__cause__, UnknownFormatError)
-        return StoredBackup(name=name, time=time, manifest=None, problem=str(error)) if is_backup else None
+        time = timestamp(files[manifest_name(name)].modified_at)
+        is_newer = isinstance(error.__cause__, UnknownFormatError)
+        is_damaged = isinstance(error.__cause__, UnreadableManifestError) and not is_newer
+        backup = StoredBackup(name=name, time=time, manifest=None, problem=str(error), is_damaged=is_damaged)
+        return backup if data_file or is_newer else None
     if manifest is None:  # It was just deleted.
         return None
     if manifest.name != name and data_file and f".{manifest.backup[:8]}." not in data_file:
         problem = describe_misplaced(name, manifest)
-        return StoredBackup(name=name, time=timestamp(files[manifest_name(name)]), manifest=None, problem=problem)
+        return StoredBackup(
+            name=name, time=timestamp(files[manifest_name(name)].modified_at), manifest=None, problem=problem
+        )
     if manifest.name != name:
         return _describe_renamed(name, manifest, files)
     cache[key] = manifest
     missing = "" if manifest.data_name in files else f"The file {manifest.data_name} does not exist."
+    damage = "" if missing or manifest.verification_error else _describe_damage(manifest, files)
+    problem = manifest.verification_error or missing or damage
     return StoredBackup(
-        name=name, time=manifest.started_at, manifest=manifest, problem=manifest.verification_error or missing
+        name=name, time=manifest.started_at, manifest=manifest, problem=problem, is_damaged=bool(damage)
     )
+
+
+def _describe_damage(manifest: BackupManifest, files: Mapping[str, FileInfo]) -> str:
+    """A marker does not apply to a file that was replaced later, because a locked store may have to keep it."""
+    data, marker = files[manifest.data_name], damage_marker(manifest.name)
+    if data.size_bytes != manifest.stored_bytes:
+        return f"The file {manifest.data_name} is damaged: it has {data.size_bytes} of {manifest.stored_bytes} bytes."
+    if marker in files and data.modified_at <= files[marker].modified_at:
+        return f"The file {manifest.data_name} was found to be damaged. If it is intact again, delete {marker}."
+    return ""

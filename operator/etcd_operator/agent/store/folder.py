@@ -13,7 +13,13 @@ from pathlib import Path
 
 from etcd_operator.agent.common.disk import sync_path
 from etcd_operator.agent.store.errors import ObjectNotFoundError, StoreError, translate_store_errors
-from etcd_operator.agent.store.interface import MAX_SMALL_OBJECT_BYTES, READ_CHUNK_BYTES, SCAN_PAGE_NAMES, Skip
+from etcd_operator.agent.store.interface import (
+    MAX_SMALL_OBJECT_BYTES,
+    READ_CHUNK_BYTES,
+    SCAN_PAGE_NAMES,
+    FileInfo,
+    Skip,
+)
 
 #: What link(2) returns on a file system without hard links. Some network file systems report a permission error.
 _NO_HARD_LINK_ERRORS = (errno.EPERM, errno.EACCES, errno.EOPNOTSUPP, errno.ENOSYS, errno.EXDEV)
@@ -105,14 +111,14 @@ class Folder:
             return [path.name for path in self._folder.iterdir() if path.is_dir()]
         return []
 
-    async def list(self) -> dict[str, datetime]:
-        times = {}
+    async def list(self) -> dict[str, FileInfo]:
+        files = {}
         with suppress(ObjectNotFoundError), translate_store_errors("list", str(self._folder)):
             for path in self._folder.iterdir():
                 with suppress(FileNotFoundError):  # Retention deleted the file in the meantime.
                     if stat.S_ISREG((status := path.stat()).st_mode):
-                        times[path.name] = datetime.fromtimestamp(status.st_mtime, UTC)
-        return times
+                        files[path.name] = FileInfo(datetime.fromtimestamp(status.st_mtime, UTC), status.st_size)
+        return files
 
 
 def _check_regular(path: Path) -> None:

@@ -5,7 +5,7 @@ The name of an object can start with one subdirectory, as in "folder/name".
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from datetime import datetime
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 READ_CHUNK_BYTES = 4 * 1024 * 1024
 SCAN_PAGE_NAMES = 1000
@@ -14,6 +14,11 @@ MAX_SMALL_OBJECT_BYTES = 1024 * 1024
 
 #: Receives the last name of a page, and returns a name up to which the listing may omit the objects, or None.
 Skip = Callable[[str], str | None]
+
+
+class FileInfo(NamedTuple):
+    modified_at: datetime
+    size_bytes: int
 
 
 class Readable(Protocol):
@@ -50,8 +55,8 @@ class SegmentStore(Readable, Protocol):
 class ReadOnlyStore(SegmentStore, Protocol):
     """Read access to a whole store. Every method can raise `StoreError`."""
 
-    async def list(self) -> dict[str, datetime]:
-        """Return the modification time of each object by name. Objects in subdirectories are omitted."""
+    async def list(self) -> dict[str, FileInfo]:
+        """Return the objects by name. Objects in subdirectories are omitted."""
         ...
 
 

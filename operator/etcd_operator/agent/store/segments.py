@@ -1,15 +1,14 @@
 """Lists the segments and packs in a store, and marks damaged ones. `agent.replay.reader` decodes them."""
 
-import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.damage import StoredDamageError, check_file, write_markers
 from etcd_operator.agent.store.interface import BackupStore, SegmentStore
 from etcd_operator.core.helper.protocol import ErrorCode
+from etcd_operator.core.store.damage_markers import damage_marker, marked_name, parse_suspect
 from etcd_operator.core.store.packs import find_listing_offset
 from etcd_operator.core.store.segments import (
     Pack,
@@ -22,7 +21,6 @@ from etcd_operator.core.store.segments import (
     segment_folder,
 )
 
-_MARKER_TIMEOUT_SECONDS: Final = 20.0
 #: A name takes about 250 bytes of memory. This many are 2 years of packs, or 2 days of loose segments.
 MAX_REMEMBERED_FILES: Final = 20_000
 #: A listing for one revision starts this much earlier, because the names sort by the first revision of their segment.
@@ -43,6 +41,10 @@ class StoredPack:
     @property
     def path(self) -> str:
         return stored_name(self.schedule, self.pack.name)
+
+    @property
+    def names(self) -> list[str]:
+        return [self.pack.name]
 
     def __str__(self) -> str:
         return f"Pack {self.path}"
@@ -67,6 +69,11 @@ class StoredSegment:
         """The name of the object that has the segment."""
         return stored_name(self.schedule, (self.pack or self.segment).name)
 
+    @property
+    def names(self) -> list[str]:
+        """Its own name, and that of its pack."""
+        return [file.name for file in (self.segment, self.pack) if file]
+
     def __str__(self) -> str:
         return f"Segment {self.segment.name} in pack {self.path}" if self.pack else f"Segment {self.path}"
 
@@ -83,25 +90,21 @@ class FolderListing:
     sizes: Mapping[str, int] | None
 
 
-class UnusableSegmentError(AgentError):
-    """A needed segment is missing, damaged or from another timeline. `markers` are the files that record the damage."""
+class UnusableSegmentError(StoredDamageError):
+    """A needed segment is missing, damaged or from another timeline."""
 
     def __init__(self, cause: str, nearest_revision: int | None = None, markers: Sequence[str] = ()) -> None:
         nearest = "" if nearest_revision is None else f" The nearest recovery point is revision {nearest_revision}."
-        super().__init__(ErrorCode.SEGMENT_DAMAGED, cause + nearest, retryable=False)
-        self.markers = markers
+        super().__init__(ErrorCode.SEGMENT_DAMAGED, cause + nearest, markers)
 
 
 @asynccontextmanager
 async def marking_damage(store: BackupStore) -> AsyncIterator[None]:
-    """Try to mark a damaged segment that stops a restore, which triggers a new base backup."""
+    """Try to mark the damage that stops a restore, which triggers a new base backup."""
     try:
         yield
-    except UnusableSegmentError as error:
-        for marker in error.markers:
-            with suppress(StoreError, TimeoutError):  # A restore needs only read access.
-                async with asyncio.timeout(_MARKER_TIMEOUT_SECONDS):
-                    await store.put(marker, b"")
+    except StoredDamageError as error:
+        await write_markers(store, error.markers)
         raise
 
 
@@ -115,16 +118,23 @@ async def read_recording(store: SegmentStore, schedule: str) -> Recording:
     return (await list_folder(store, schedule)).recording
 
 
-async def list_folder(store: SegmentStore, schedule: str, *, markers_of: str = "") -> FolderListing:
-    """List the schedule's files. Raises `StoreError`.
+async def list_folder(
+    store: SegmentStore, schedule: str, *, markers_of: str = "", marked: Set[str] = frozenset()
+) -> FolderListing:
+    """List the schedule's files, and check the suspect ones. Raises `StoreError`.
 
     Args:
         markers_of: A timeline. A sorted listing then ends after its packs and markers.
+        marked: The names that are known to have a damage marker.
     """
     recording, name_count, files = Recording(), 0, dict[str, int]()
+    has_late_marker = False
     async with aclosing(scan_files(store, schedule, markers_of)) as pages:
         async for sizes in pages:
-            recording = recording.with_files(sizes)
+            if new := set(filter(None, map(marked_name, sizes))) - marked:
+                marked |= new
+                has_late_marker = name_count > 0
+            recording = await _add_page(recording, store, schedule, sizes, marked)
             name_count += len(sizes)
             if name_count <= MAX_REMEMBERED_FILES:
                 files |= sizes
@@ -134,7 +144,19 @@ async def list_folder(store: SegmentStore, schedule: str, *, markers_of: str = "
                 and max(sizes, default="") > name_before_segments(markers_of, 0)
             ):
                 break
+    if has_late_marker:  # A directory lists in no order, so the marked file may have passed unchecked.
+        return await list_folder(store, schedule, markers_of=markers_of, marked=marked)
     return FolderListing(recording, name_count, files if name_count <= MAX_REMEMBERED_FILES else None)
+
+
+async def _add_page(
+    recording: Recording, store: SegmentStore, schedule: str, sizes: Mapping[str, int], marked: Set[str]
+) -> Recording:
+    suspects = {name: file for name, size_bytes in sizes.items() if (file := parse_suspect(name, size_bytes, marked))}
+    for name, file in suspects.items():
+        intact, damaged = await check_file(store, stored_name(schedule, name), file, sizes[name], marked)
+        recording = recording.with_spans(intact).with_damaged([file] if damaged else [])
+    return recording.with_files(name for name in sizes if name not in suspects)
 
 
 async def scan_files(
@@ -142,10 +164,11 @@ async def scan_files(
 ) -> AsyncGenerator[Mapping[str, int], None]:
     """Yield the sizes of the schedule's files by name, in pages. Raises `StoreError`.
 
-    A store may omit loose segments that packs have. With a timeline, it may also omit the segments of other timelines,
-    and those that start before the revision.
+    A store may omit loose segments that packs have, unless those are suspect. With a timeline, it may also omit the
+    segments of other timelines, and those that start before the revision.
     """
     packs: list[Pack] = []
+    marked: set[str] = set()
     start = name_before_segments(timeline, revision)
 
     def skip(last_name: str) -> str | None:
@@ -157,7 +180,9 @@ async def scan_files(
         return find_listing_offset(packs, last_name)
 
     async for sizes in store.scan(segment_folder(schedule), skip):
-        packs += filter(None, map(Pack.parse, sizes))
+        marked.update(map(marked_name, sizes))
+        listed = filter(None, map(Pack.parse, sizes))
+        packs += (pack for pack in listed if not parse_suspect(pack.name, sizes[pack.name], marked))
         yield sizes
 
 
@@ -214,3 +239,8 @@ async def read_segment(store: SegmentStore, schedule: str, segment: Segment) -> 
 def stored_name(schedule: str, file: str) -> str:
     """Return the name of a segment or a marker in the store."""
     return f"{segment_folder(schedule)}/{file}"
+
+
+def damage_markers(schedule: str, names: Iterable[str]) -> list[str]:
+    """Return the names in the store of the markers of these segments and packs."""
+    return [stored_name(schedule, damage_marker(name)) for name in names]

@@ -2,11 +2,10 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime
 from typing import Final
 
 from etcd_operator.agent.store.catalog import ManifestCache, read_backups
-from etcd_operator.agent.store.interface import ReadOnlyStore
+from etcd_operator.agent.store.interface import FileInfo, ReadOnlyStore
 from etcd_operator.agent.store.segments import read_recording, recording_schedules
 from etcd_operator.core.store.listing import Catalog
 from etcd_operator.core.store.segments import Recording
@@ -24,7 +23,7 @@ class Survey:
         self._manifests: ManifestCache = {}
 
     async def read(
-        self, store: ReadOnlyStore, files: Mapping[str, datetime], recording: Recording | None = None
+        self, store: ReadOnlyStore, files: Mapping[str, FileInfo], recording: Recording | None = None
     ) -> Catalog | None:
         """Return the catalog without other clusters' segments, or None if it is too large. Raises `StoreError`.
 

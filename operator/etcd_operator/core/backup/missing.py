@@ -56,8 +56,8 @@ def set_presence(raw: Manifest, *, is_present: bool, at: datetime) -> SetStatus:
     backup = EtcdBackup.model_validate(raw)
     phase, reason = "Failed", BackupReason.MISSING
     message = (
-        "The store no longer has the manifest or the data of this backup. Check whether a lifecycle rule or another "
-        "client deletes its files."
+        "The store no longer has the manifest or the data of this backup, or one of them is damaged. Check whether a "
+        "lifecycle rule or another client deletes or changes its files."
     )
     if is_present:
         phase, reason = "Completed", _COMPLETION_REASONS[backup.status.warning]

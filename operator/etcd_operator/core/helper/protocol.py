@@ -14,7 +14,7 @@ from etcd_operator.core.budget import SMALL_DOCUMENT, parse_json
 RESULT_VERSION: Final = 1
 #: The version of the tasks and the output of the subcommands that the kubectl plugin runs. The two programs are
 #: installed separately. Raise it with each change that the previous release would reject or misread.
-PLUGIN_PROTOCOL: Final = 2
+PLUGIN_PROTOCOL: Final = 3
 PLUGIN_PROTOCOL_FLAG: Final = f"--protocol={PLUGIN_PROTOCOL}"
 PLUGIN_MISMATCH: Final = (
     "The kubectl plugin and the operator's image are from different releases. Install the plugin of the operator's "

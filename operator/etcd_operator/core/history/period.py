@@ -45,7 +45,8 @@ def _describe_later_writes(catalog: Catalog, head: Timeline, point: Point) -> st
     recorded = catalog.recording.last_revision(head.name)
     if timeline_of_backup(point.base) == head.name and recorded > reached:
         revisions = describe_revisions(reached + 1, recorded)
-        return f"Later writes are missing. Because of a gap, only the next base backup makes {revisions} readable."
+        note = f"Later writes are missing. Because of a gap, only the next base backup makes {revisions} readable."
+        return sentences(note, catalog.describe_damaged_files())
     return ""
 
 
@@ -74,7 +75,8 @@ def split_period(catalog: Catalog, query: Query, since: datetime, end: Point) ->
         parts.append(point_at(catalog, base, catalog.reach(base)))
     if end.branch is None and end.revision is not None:
         parts[-1] = replace(end, base=parts[-1].base)
-    in_gaps = describe_unrecognized(catalog.unrecognized_files) if len(parts) > 1 else ""
+    causes = sentences(describe_unrecognized(catalog.unrecognized_files), catalog.describe_damaged_files())
+    in_gaps = causes if len(parts) > 1 else ""
     spans = catalog.recording.of_timeline(timeline_of_backup(end.base))
     step = find_step_back(span for span in spans if span.last_revision >= parts[0].base.revision)
     return [*parts[:-1], replace(parts[-1], note=sentences(end.note, in_gaps, str(step or "")))]

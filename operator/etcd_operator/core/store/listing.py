@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Self
 
 from etcd_operator.core.kube.timestamps import parse_timestamp
+from etcd_operator.core.problem import list_names
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.scheduled_names import parse_schedule_name, parse_scheduled_time
 from etcd_operator.core.store.segments import (
@@ -29,12 +30,14 @@ class StoredBackup:
         time: The start of the snapshot in RFC 3339 format. Without a manifest, the time when its file was written.
         manifest: None if it cannot be read.
         problem: Why the backup cannot be restored, or "" if no reason is known.
+        is_damaged: The problem is the content of its files. This is not serialized.
     """
 
     name: str
     time: str
     manifest: BackupManifest | None
     problem: str = ""
+    is_damaged: bool = False
 
     @property
     def is_lost(self) -> bool:
@@ -114,6 +117,19 @@ class Catalog:
             for file in recording.unrecognized
         ]
 
+    @property
+    def damaged_files(self) -> list[str]:
+        """The paths of the damaged segments and packs."""
+        folders = self.recordings.items()
+        return sorted(f"{segment_folder(schedule)}/{file.name}" for schedule, own in folders for file in own.damaged)
+
+    @property
+    def damaged_backups(self) -> set[str]:
+        return {backup.name for backup in self.backups if backup.is_damaged}
+
+    def describe_damaged_files(self) -> str:
+        return f"These files are damaged: {list_names(self.damaged_files, limit=1)}." if self.recording.damaged else ""
+
     def find_files_with_later_data(self) -> list[str]:
         """Return the unrecognized files, except those whose names show only revisions that readable files reach."""
 
@@ -152,14 +168,14 @@ class Catalog:
         """Return the readable backups and the segments of one timeline."""
         backups = (item for item in self.backups if item.manifest and timeline_of_backup(item.manifest) == timeline)
         recordings = {
-            name: replace(recording, spans=tuple(recording.of_timeline(timeline)), history=())
+            name: replace(recording.only_timelines(lambda other: other == timeline), history=())
             for name, recording in self.recordings.items()
         }
         return replace(self, backups=tuple(backups), recordings=recordings)
 
     def without_segments_of(self, timelines: Collection[str]) -> Self:
         recordings = {
-            name: replace(recording, spans=tuple(span for span in recording.spans if span.timeline not in timelines))
+            name: recording.only_timelines(lambda timeline: timeline not in timelines)
             for name, recording in self.recordings.items()
         }
         return replace(self, recordings=recordings)
@@ -190,8 +206,7 @@ class Catalog:
 
         recordings = {
             name: replace(
-                recording,
-                spans=tuple(span for span in recording.spans if is_own_timeline(span.timeline)),
+                recording.only_timelines(is_own_timeline),
                 history=tuple(marker for marker in recording.history if marker.cluster_key == cluster),
                 unrecognized=tuple(filter(may_be_own_file, recording.unrecognized)),
             )

@@ -1,7 +1,6 @@
 """The format in which a pod logs a catalog for the plugin. A catalog is too large for a termination message."""
 
 import re
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pydantic import TypeAdapter
@@ -18,7 +17,7 @@ class _Summary:
     backups: int
     recordings: dict[str, Recording]
     has_unreadable_files: bool
-    damaged_segments: list[str]
+    is_remembered: bool
 
 
 def format_backup(backup: StoredBackup, position: int, count: int) -> str:
@@ -26,19 +25,19 @@ def format_backup(backup: StoredBackup, position: int, count: int) -> str:
     return f"{position}/{count} {backup.to_json()}"
 
 
-def format_summary(catalog: Catalog, damaged_segments: Sequence[str]) -> str:
+def format_summary(catalog: Catalog, *, is_remembered: bool) -> str:
     """Return the line that follows the backups."""
     summary = _Summary(
         backups=len(catalog.backups),
         recordings=dict(catalog.recordings),
         has_unreadable_files=catalog.has_unreadable_files,
-        damaged_segments=list(damaged_segments),
+        is_remembered=is_remembered,
     )
     return f"summary {TypeAdapter(_Summary).dump_json(summary).decode()}"
 
 
-def parse_log(log: str) -> tuple[Catalog, list[str]]:
-    """Return the catalog, and the names of the damaged segments. Raises ValueError if the log is incomplete."""
+def parse_log(log: str) -> tuple[Catalog, bool]:
+    """Return the catalog, and whether all damage has a marker now. Raises ValueError if the log is incomplete."""
     if (match := _SUMMARY_LINE.search(log)) is None:
         raise ValueError("The pod's log has no summary. Check that its image has the version of this plugin.")
     summary = TypeAdapter(_Summary).validate_json(match[1])
@@ -48,4 +47,4 @@ def parse_log(log: str) -> tuple[Catalog, list[str]]:
             f"The pod's log has only {len(backups)} of {summary.backups} backups. The kubelet has rotated it."
         )
     catalog = Catalog(backups=backups, recordings=summary.recordings, has_unreadable_files=summary.has_unreadable_files)
-    return catalog, summary.damaged_segments
+    return catalog, summary.is_remembered

@@ -1,8 +1,8 @@
 """A compact encoding that tells the operator which backups are still in a store.
 
-A backup is *present* if a listing shows both its manifest and its data file. Its *fingerprint* is a digest of the data
-file's name. The recorder reports all fingerprints. A backup pod receives the expected fingerprints and returns a
-bitmask, because a termination message is limited to 4 KiB.
+A backup is *present* if a listing shows both its manifest and its data file, and no damage. Its *fingerprint* is a
+digest of the data file's name. The recorder reports all fingerprints. A backup pod receives the expected fingerprints
+and returns a bitmask, because a termination message is limited to 4 KiB.
 """
 
 import hashlib
@@ -29,9 +29,9 @@ def fingerprint(data_file: str) -> str:
     return hashlib.sha256(first_upload_name(data_file).encode()).hexdigest()[:8]
 
 
-def present_backups(files: Collection[str]) -> frozenset[str]:
-    """Return the fingerprints of the backups that are present."""
-    matches = filter(None, map(DATA_NAME.fullmatch, files))
+def present_backups(files: Collection[str], damaged: Collection[str] = ()) -> frozenset[str]:
+    """Return the fingerprints of the backups that are present. `damaged` has names of backups."""
+    matches = (match for match in map(DATA_NAME.fullmatch, files) if match and match[1] not in damaged)
     return frozenset(fingerprint(match[0]) for match in matches if manifest_name(match[1]) in files)
 
 

@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
@@ -257,6 +257,7 @@ class Recording:
 
     Attributes:
         spans: Sorted by timeline and revision. They can overlap.
+        damaged: The files that are known to be damaged. `spans` has only their intact segments.
         invalid: The revisions that failed a test, and must not be replayed.
         history: Sorted.
         unrecognized: The names of other files that could hold data, as those of a newer release. They are escaped.
@@ -266,13 +267,15 @@ class Recording:
     invalid: tuple[Span, ...] = ()
     history: tuple[HistoryMarker, ...] = ()
     unrecognized: tuple[str, ...] = ()
+    damaged: tuple[Segment | Pack, ...] = ()
 
     @classmethod
     def join(cls, recordings: Collection["Recording"]) -> Self:
         invalid = tuple(span for recording in recordings for span in recording.invalid)
         history = tuple(sorted({marker for recording in recordings for marker in recording.history}))
         spans = (span for recording in recordings for span in recording.spans)
-        return cls(invalid=invalid, history=history).with_spans(spans)
+        damaged = tuple(file for recording in recordings for file in recording.damaged)
+        return cls(invalid=invalid, history=history, damaged=damaged).with_spans(spans)
 
     def with_files(self, names: Iterable[str]) -> Self:
         """Add files of the segment folder, in any order."""
@@ -293,6 +296,14 @@ class Recording:
         escaped = (name.encode("unicode_escape").decode() for name in names)
         return replace(self, unrecognized=_latest_files((*self.unrecognized, *escaped)))
 
+    def with_damaged(self, files: Iterable[Segment | Pack]) -> Self:
+        return replace(self, damaged=(*self.damaged, *files))
+
+    def only_timelines(self, is_wanted: Callable[[str], bool]) -> Self:
+        """Drop the segments of all other timelines."""
+        spans = tuple(span for span in self.spans if is_wanted(span.timeline))
+        return replace(self, spans=spans, damaged=tuple(file for file in self.damaged if is_wanted(file.span.timeline)))
+
     def with_spans(self, added: Iterable[Span]) -> Self:
         spans = sorted((*self.spans, *added), key=_position)
         timed = _join(span for span in spans if span.is_timed)
@@ -302,13 +313,17 @@ class Recording:
     def of_timeline(self, timeline: str) -> list[Span]:
         return [span for span in self.spans if span.timeline == timeline]
 
+    def written_spans(self, timeline: str) -> list[Span]:
+        """Include the spans of damaged files, which still prove that etcd had these writes."""
+        return self.of_timeline(timeline) + [file.span for file in self.damaged if file.span.timeline == timeline]
+
     def last_revision(self, timeline: str) -> int:
         """Return the highest recorded revision, whether or not it can be replayed, or 0 if there is none."""
-        return max((span.last_revision for span in self.of_timeline(timeline)), default=0)
+        return max((span.last_revision for span in self.written_spans(timeline)), default=0)
 
     def last_tag(self, timeline: str) -> str:
         """Return the tag of `last_revision`, or "" if it has none."""
-        return _last_tag(self.of_timeline(timeline))
+        return _last_tag(self.written_spans(timeline))
 
     def reach(self, timeline: str, revision: int) -> int:
         """Return the highest revision to which a replay can advance from `revision`."""

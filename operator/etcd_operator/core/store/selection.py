@@ -359,6 +359,7 @@ def _refuse_unreachable(catalog: Catalog, bases: Sequence[BackupManifest], query
         _describe_pending_base(catalog, bases, query.target.revision),
         _describe_last_backup(catalog, query),
         describe_unrecognized(catalog.unrecognized_files),
+        catalog.describe_damaged_files(),
         "Choose another point.",
     )
 
@@ -701,6 +702,7 @@ def _find_gap(catalog: Catalog, ancestry: Sequence[Ancestor], point: Point, now:
                 ErrorCode.POINT_NOT_RESTORABLE,
                 "Cannot reach the latest revision, because the continuous backup has a gap or an invalid segment, "
                 "and no usable backup follows it. If the cluster still runs, take a backup.",
+                catalog.describe_damaged_files(),
                 _describe_unreadable_since(catalog, point),
             )
         if has_later_segments and has_recorded_writes(catalog.recording, ancestor.timeline.name):

@@ -314,7 +314,7 @@ def backup_acceptances(history: Collection[str]) -> list[Acceptance]:
 
 
 def has_recorded_writes(recording: Recording, timeline: str) -> bool:
-    return any(span.first_revision <= span.last_revision for span in recording.of_timeline(timeline))
+    return any(span.first_revision <= span.last_revision for span in recording.written_spans(timeline))
 
 
 def _stored_timelines(catalog: Catalog) -> Iterator[Timeline]:
@@ -322,13 +322,14 @@ def _stored_timelines(catalog: Catalog) -> Iterator[Timeline]:
     for name in {
         *(timeline_of_backup(manifest) for manifest in manifests),
         *(span.timeline for span in recording.spans),
+        *(file.span.timeline for file in recording.damaged),
     }:
         backups = [manifest for manifest in manifests if timeline_of_backup(manifest) == name]
         # A safety snapshot has the data that the user has asked to replace.
         regular = [backup for backup in backups if not backup.safety_snapshot]
         has_writes = has_recorded_writes(recording, name)
         times = [parse_timestamp(backup.started_at) for backup in backups]
-        times += [from_milliseconds(span.until_ms) for span in recording.of_timeline(name)]
+        times += [from_milliseconds(span.until_ms) for span in recording.written_spans(name)]
         yield Timeline(
             name=name,
             cluster=backups[-1].cluster_key if backups else "",

@@ -650,6 +650,20 @@ def test_damage_that_a_restore_finds_ends_the_window(world: Simulation) -> None:
     assert windows(world)[-1]["start"] > damaged_at
 
 
+@pytest.mark.parametrize("file", ["snapshot", "manifest", "segment"])
+def test_truncated_file_ends_the_window_without_a_restore(world: Simulation, file: str) -> None:
+    record(world)
+    world.run(12)
+    base = world.bucket.backups[world.status(*SCHEDULE)["lastBackup"]["name"]].manifest
+    names = {"snapshot": base.data_name, "manifest": f"{base.name}.json", "segment": max(stored_segments(world))}
+    world.bucket.truncate(names[file])
+    damaged_at = timestamp(world.now)
+    pass_a_moment(world)
+    world.run(20, seconds=20)
+    wait_until_recording(world)
+    assert windows(world)[-1]["start"] > damaged_at
+
+
 def test_failed_test_ends_the_window_at_once(world: Simulation) -> None:
     record(world, verify="Restore")
     pass_a_moment(world)

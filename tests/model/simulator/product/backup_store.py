@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import Literal
 
 from etcd_operator.agent.store.errors import ObjectLockedError, ObjectNotFoundError, StoreError
-from etcd_operator.agent.store.interface import Skip
+from etcd_operator.agent.store.interface import FileInfo, Skip
 from etcd_operator.clients.etcd.snapshot import Block
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.segments import Segment, Span
@@ -140,9 +140,11 @@ class ObjectStore:
         self._connect(is_write=False)
         return self._locks.get(name)
 
-    async def list(self) -> dict[str, datetime]:
+    async def list(self) -> dict[str, FileInfo]:
         self._connect(is_write=False)
-        return {name: self._written_at[name] for name in self._objects if "/" not in name}
+        return {
+            name: FileInfo(self._written_at[name], len(data)) for name, data in self._objects.items() if "/" not in name
+        }
 
     async def folders(self) -> Sequence[str]:
         self._connect(is_write=False)
@@ -168,8 +170,13 @@ class ObjectStore:
             self.backups.pop(name.removesuffix(".json"), None)
 
     def damage(self, name: str) -> None:
+        """Change the content, but not the size, so that only a download shows it."""
         self._harmed.add(name)
-        self._objects[name] += b"?"
+        self._objects[name] = b"?" * len(self._objects[name])
+
+    def truncate(self, name: str) -> None:
+        self._harmed.add(name)
+        self._objects[name] = b""
 
     def intact_backups(self) -> Iterator[StoredBackup]:
         return (backup for backup in self.backups.values() if backup.manifest.data_name not in self._harmed)

@@ -104,10 +104,10 @@ async def test_store_with_any_remains_of_a_backup_is_not_empty(tmp_path: Path, f
 
 async def test_verification_finds_damage(store: Folder, tmp_path: Path) -> None:
     data = data_file(tmp_path, "z-first")
-    data.write_bytes(data.read_bytes()[:-9])
+    data.write_bytes(data.read_bytes()[:-9] + b"overwrite")
     (backup,) = (await read_catalog(store)).backups
     assert not backup.problem
-    assert "truncated" in (await verify_backup(store, backup)).problem
+    assert (await verify_backup(store, backup)).is_damaged
 
 
 @pytest.mark.parametrize(

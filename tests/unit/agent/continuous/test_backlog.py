@@ -14,7 +14,7 @@ import pytest
 from etcd_operator.agent.continuous import buffer, recorder
 from etcd_operator.agent.continuous.buffer import SegmentBuffer
 from etcd_operator.agent.continuous.recorder import Recorder
-from etcd_operator.agent.replay.codec import checksum_of
+from etcd_operator.agent.store.checksums import checksum_of
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.core.problem import MAX_CAUSE_CHARACTERS

@@ -11,7 +11,7 @@ import pytest
 
 from etcd_operator.agent.continuous import buffer as buffer_module
 from etcd_operator.agent.continuous.buffer import SegmentBuffer
-from etcd_operator.agent.replay.codec import checksum_of
+from etcd_operator.agent.store.checksums import checksum_of
 from etcd_operator.core.store.continuous import MAX_BUFFER_BYTES, SIZE_LIMIT_VARIABLE, STORAGE_LIMIT_VARIABLE
 from etcd_operator.core.store.segments import Segment, Span
 from unit.agent.continuous.faulty_store import names_in

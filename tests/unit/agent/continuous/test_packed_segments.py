@@ -13,7 +13,7 @@ from etcd_operator.agent.continuous.packed_segments import delete_packed_segment
 from etcd_operator.agent.continuous.packer import FinishedPack
 from etcd_operator.agent.continuous.prune import prune
 from etcd_operator.core.store.continuous import PruneTask, RecorderTask
-from etcd_operator.core.store.segments import Segment, Span, from_milliseconds
+from etcd_operator.core.store.segments import Pack, Recording, Segment, Span, from_milliseconds
 from support.encryption import RECIPIENT
 from support.histories import TIMELINE, History
 from support.packs import Recorded, record_history
@@ -131,7 +131,7 @@ async def test_recorder_lists_a_large_folder_less_often(
     store = FaultyStore(tmp_path)
     for revision in range(count):
         span = Span(timeline=TIMELINE, first_revision=revision, last_revision=revision)
-        await store.put(f"{SCHEDULE}.segments/{Segment(span=span, checksum='0' * 32, is_encrypted=False).name}", b"")
+        await store.put(f"{SCHEDULE}.segments/{Segment(span=span, checksum='0' * 32, is_encrypted=False).name}", b"?")
     running = recorder.Recorder(
         RecorderTask(namespace="ns", schedule=SCHEDULE, address="", interval_seconds=10), lambda: store
     )
@@ -150,7 +150,7 @@ async def test_recorder_soon_notices_a_marker_in_a_large_folder(
     store = FaultyStore(tmp_path, page_names=10)
     for revision in range(count):
         span = Span(timeline=TIMELINE, first_revision=revision, last_revision=revision)
-        await store.put(f"{SCHEDULE}.segments/{Segment(span=span, checksum='0' * 32, is_encrypted=False).name}", b"")
+        await store.put(f"{SCHEDULE}.segments/{Segment(span=span, checksum='0' * 32, is_encrypted=False).name}", b"?")
     running = recorder.Recorder(
         RecorderTask(namespace="ns", schedule=SCHEDULE, address="", interval_seconds=10), lambda: store
     )
@@ -166,3 +166,19 @@ async def test_recorder_soon_notices_a_marker_in_a_large_folder(
     for _ in range(cycle_rounds - 10 - rounds):
         await running._list_store()
     assert store.listed_names <= cycle_rounds * 864 / 50
+
+
+async def test_recorder_notices_an_empty_pack_between_its_full_listings(tmp_path: Path) -> None:
+    store = FaultyStore(tmp_path)
+    span = Span(timeline=TIMELINE, first_revision=2, last_revision=9, since_ms=1, until_ms=2)
+    pack = Pack(span=span, checksum="0" * 32, table_bytes=1, index_bytes=1, segments_bytes=1)
+    await store.put(f"{SCHEDULE}.segments/{pack.name}", bytes(pack.size_bytes))
+    running = recorder.Recorder(
+        RecorderTask(namespace="ns", schedule=SCHEDULE, address="", interval_seconds=10), lambda: store
+    )
+    running._start_after(TIMELINE, 9)
+    await running._list_store()
+    assert running.report().recording == Recording(spans=(span,))
+    await store.put(f"{SCHEDULE}.segments/{pack.name}", b"")
+    await running._list_markers()
+    assert running.report().recording == Recording()

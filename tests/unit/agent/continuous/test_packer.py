@@ -11,7 +11,6 @@ from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.continuous import packer as packer_module
 from etcd_operator.agent.continuous.packer import Packer
 from etcd_operator.agent.replay import pack_index
-from etcd_operator.agent.replay.codec import checksum_of
 from etcd_operator.agent.replay.pack_index import (
     CREATED,
     DELETED,
@@ -20,7 +19,8 @@ from etcd_operator.agent.replay.pack_index import (
     UnusableIndexError,
     decode_index,
 )
-from etcd_operator.agent.replay.pack_table import MAX_TABLE_BYTES, decode_table
+from etcd_operator.agent.store.checksums import checksum_of
+from etcd_operator.agent.store.pack_table import MAX_TABLE_BYTES, decode_table
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.compression import zstd
 from etcd_operator.core.keyspace.objects import read_object

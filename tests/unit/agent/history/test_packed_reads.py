@@ -10,8 +10,8 @@ import pytest
 
 from etcd_operator.agent.catalog.listing import print_catalog
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.replay.pack_table import PackedSegment, decode_table
 from etcd_operator.agent.store.errors import StoreError
+from etcd_operator.agent.store.pack_table import PackedSegment, decode_table
 from etcd_operator.core.history.protocol import Activity, Counts, Message, Write
 from etcd_operator.core.store.listing_log import parse_log
 from etcd_operator.core.store.segments import Pack
@@ -135,8 +135,8 @@ async def test_verification_names_a_damaged_pack_and_keeps_its_intact_segments(
     for offset in offsets.get(part, ()):
         change_byte(path, offset)
     await print_catalog(packable.stored.store, verify=True)
-    catalog, damaged = parse_log(capsys.readouterr().out)
-    assert damaged == ([] if part == "none" else [f"auto.segments/{path.name}"])
+    catalog, _ = parse_log(capsys.readouterr().out)
+    assert catalog.damaged_files == ([] if part == "none" else [f"auto.segments/{path.name}"])
     assert (catalog.reach(catalog.bases[0]), catalog.recording.last_revision(TIMELINE)) == (reach, 38)
 
 

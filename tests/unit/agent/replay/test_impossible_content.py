@@ -5,9 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from etcd_operator.agent.replay.codec import checksum_of, read_records
+from etcd_operator.agent.replay.codec import read_records
 from etcd_operator.agent.replay.pack_index import UnusableIndexError, decode_index
-from etcd_operator.agent.replay.pack_table import decode_table
+from etcd_operator.agent.store.checksums import checksum_of
+from etcd_operator.agent.store.pack_table import decode_table
 from etcd_operator.agent.store.stream import DamagedError
 from etcd_operator.core.compression import zstd
 from support.histories import History

@@ -17,6 +17,7 @@ from etcd_operator.agent.replay.fetch import fetch
 from etcd_operator.agent.replay.locating import locate
 from etcd_operator.agent.replay.merging import MergeTarget
 from etcd_operator.agent.restore import finish, stage
+from etcd_operator.agent.store.checksums import checksum_of
 from etcd_operator.agent.store.errors import StoreError
 from etcd_operator.agent.store.folder import Folder
 from etcd_operator.agent.store.segments import SegmentListing, marking_damage, read_recording, stored_name
@@ -191,9 +192,11 @@ async def test_base_whose_last_deletion_was_compacted_away_is_continued(replay: 
     assert (await replay.fetch(4))["keys"] == 2
 
 
-async def test_damage_is_also_marked_for_a_rollback_to_0_1_0(replay: Replay) -> None:
-    path = (await replay.record())[1]
-    path.write_bytes(path.read_bytes()[:-1])
+async def test_wrong_content_with_a_valid_checksum_is_marked_as_invalid_in_both_forms(replay: Replay) -> None:
+    first, path, *_ = await replay.record()
+    checksum, content = checksum_of(path.read_bytes()), first.read_bytes()
+    path.unlink()
+    path.with_name(path.name.replace(checksum, checksum_of(content))).write_bytes(content)
     await replay.refusal(21)
     assert sorted(marker.name[len(TIMELINE)] for marker in path.parent.glob("*.invalid")) == ["-", "."]
     assert len((await read_recording(replay.store, "auto")).invalid) == 1

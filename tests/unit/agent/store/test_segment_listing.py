@@ -11,8 +11,9 @@ from devtools.bench.store import server as s3
 from etcd_operator.agent.replay.unpacking import Unpacker
 from etcd_operator.agent.store import segments as listing_module
 from etcd_operator.agent.store.bucket import Bucket
-from etcd_operator.agent.store.segments import SegmentListing, StoredPack, stored_name
+from etcd_operator.agent.store.segments import SegmentListing, StoredPack, scan_files, stored_name
 from etcd_operator.agent.store.settings import BucketSettings
+from etcd_operator.core.store.damage_markers import damage_marker
 from etcd_operator.core.store.segments import HistoryMarker, Pack, Recording, Segment, Span
 
 TIMELINE = "ns.e1"
@@ -55,7 +56,8 @@ def _credentials_and_no_latency(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @contextlib.contextmanager
 def serving(names: Iterable[str]) -> Iterator[tuple[SegmentListing, s3.Server]]:
-    server = s3.Server({stored_name("auto", name): s3.Extent(Path(), 0, 1) for name in names})
+    """Each file has the size of the packs, and no content."""
+    server = s3.Server({stored_name("auto", name): s3.Extent(Path(), 0, 4) for name in names})
     with server.run() as endpoint:
         settings = BucketSettings(kind="s3", bucket=s3.BUCKET, prefix="", url="s3://", config={"endpoint": endpoint})
         yield SegmentListing(Bucket(settings)), server
@@ -70,6 +72,16 @@ async def test_listing_skips_the_segments_that_packs_repeat(without: int, pages:
         files = await listing.find_files(TIMELINE, 250_000)
     assert Recording().with_spans(file.span for file in files).reach(TIMELINE, 250_000) == SEGMENT_COUNT * 100
     assert server.counts["list"] == 1 + pages  # The first request finds the folders.
+
+
+@pytest.mark.parametrize("is_marked", [False, True])
+async def test_listing_does_not_skip_the_segments_of_a_suspect_pack(is_marked: bool) -> None:
+    suspect = packs()[10] if is_marked else packs()[10].replace(".1-1-1.", ".1-1-9.")
+    markers = [damage_marker(suspect)] if is_marked else []
+    with serving([*loose(), *packs(without=3000), suspect, *markers]) as (listing, _):
+        names = {name async for page in scan_files(listing.store, "auto") for name in page}
+    assert names.issuperset(loose()[3000:3300])
+    assert not names.issuperset(loose())
 
 
 async def test_listing_for_a_revision_skips_earlier_segments_and_other_timelines() -> None:

@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from etcd_operator.agent.common.errors import AgentError
-from etcd_operator.agent.replay.codec import checksum_of
+from etcd_operator.agent.store.checksums import ChecksumError, checksum_of
+from etcd_operator.agent.store.interface import SegmentStore
 from etcd_operator.agent.store.stream import DamagedError, decompress_at_most
 from etcd_operator.core.compression import zstd
 from etcd_operator.core.helper.protocol import ErrorCode
@@ -60,7 +61,7 @@ def decode_table(pack: Pack, content: bytes) -> PackTable:
         AgentError: The table has an unknown format.
     """
     if checksum_of(content) != pack.checksum:
-        raise DamagedError("Its table does not match the checksum in its name.")
+        raise ChecksumError("Its table does not match the checksum in its name.")
     text = decompress_at_most(content, MAX_TABLE_BYTES)
     if not text.startswith(_MAGIC):
         message = f"Pack {pack.name} has a format that this release cannot read. Use a newer release."
@@ -74,6 +75,14 @@ def decode_table(pack: Pack, content: bytes) -> PackTable:
     if spans != (pack.span,) or entries[-1].end != pack.table_copy_offset:
         raise DamagedError("Its table does not match the revisions, times and sizes in its name.")
     return PackTable(index_checksum=index_checksum, segments=entries)
+
+
+async def read_table(store: SegmentStore, path: str, pack: Pack, head: bytes) -> PackTable:
+    """Like `decode_table`, given the start of the pack. If that is damaged, download the table's copy."""
+    try:
+        return decode_table(pack, head[: pack.table_bytes])
+    except DamagedError:
+        return decode_table(pack, await store.read_range(path, pack.table_copy_offset, pack.size_bytes))
 
 
 def _parse_entries(lines: Sequence[str], offset: int) -> list[PackedSegment]:
