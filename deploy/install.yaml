@@ -8336,8 +8336,9 @@ spec:
 
 
                   Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation:
-                  see spec.confirm. Snapshotting: the current data is being backed up. Restarting: the pods in the
-                  binding''s spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.'
+                  see status.message. Snapshotting: the current data is being backed up. Restarting: the pods in
+                  the binding''s spec.controllerSelector are being replaced. Completed, Failed: the restore has
+                  ended.'
                 enum:
                 - Pending
                 - Previewing
@@ -8438,11 +8439,11 @@ spec:
                 maxLength: 64
                 type: string
               result:
-                description: What was written. Present in the phase Completed.
+                description: What was written. Present once the pod has finished writing.
                 properties:
                   deleted:
-                    description: Objects that were deleted again at once, for example because their owner does not
-                      exist. They do not count.
+                    description: Objects that were deleted again, for example because their owner does not exist.
+                      The restore then fails.
                     items:
                       maxLength: 512
                       type: string

@@ -175,7 +175,7 @@ class KeyRestoreResult(ApiModel):
     skipped: _Texts = ()
     """Objects that were not written, because they conflict with one that was created after the preview."""
     deleted: _Texts = ()
-    """Objects that were deleted again at once, for example because their owner does not exist. They do not count."""
+    """Objects that were deleted again, for example because their owner does not exist. The restore then fails."""
 
 
 class EtcdKeyRestoreStatus(ResourceStatus):
@@ -185,7 +185,7 @@ class EtcdKeyRestoreStatus(ResourceStatus):
     """Phase of the restore. Keys are written only in the phase Restoring.
 
     Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see
-    spec.confirm. Snapshotting: the current data is being backed up. Restarting: the pods in the binding's
+    status.message. Snapshotting: the current data is being backed up. Restarting: the pods in the binding's
     spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.
     """
     message: LongText | None = None
@@ -205,7 +205,7 @@ class EtcdKeyRestoreStatus(ResourceStatus):
     restarted_at: Time | None = None
     """When the phase Restarting began. The controllers' pods from before that time are replaced."""
     result: KeyRestoreResult | None = None
-    """What was written. Present in the phase Completed."""
+    """What was written. Present once the pod has finished writing."""
     conditions: Conditions = ()
     """Conditions of the restore. Ready: the keys were written. Degraded: a problem needs attention."""
 

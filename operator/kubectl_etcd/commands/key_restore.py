@@ -73,13 +73,8 @@ def restore_keys(
         cleanup.pop_all()
     confirmed = changes.patch(kubectl, restore, {"spec": {"confirm": preview.id}})
     finished = changes.finish(kubectl, EtcdKeyRestore, confirmed, options, verb="confirmed", check=key_restore_progress)
-    if finished and (result := finished.status.result):
-        for title, names in (
-            ("Skipped because of new conflicts since the preview:", result.skipped),
-            ("Deleted again:", result.deleted),
-        ):
-            if names:
-                terminal.note("\n  ".join((title, *names)))
+    if finished and (result := finished.status.result) and result.skipped:
+        terminal.note("\n  ".join(("Skipped because of new conflicts since the preview:", *result.skipped)))
 
 
 def _get_writable_cluster(kubectl: Kubectl, name: str, mode: KeyRestoreMode, *, is_dry_run: bool) -> ProtectedEtcd:

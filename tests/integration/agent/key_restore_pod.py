@@ -55,9 +55,8 @@ class Pod:
         task = self.task
         if preview:
             fields, expires_at = preview["preview"], datetime.now(UTC) + timedelta(minutes=5)
-            task = replace(
-                task, confirmed=ConfirmedPreview(id=fields["id"], revision=fields["revision"], expires_at=expires_at)
-            )
+            confirmed = ConfirmedPreview(id=fields["id"], revision=fields["revision"], expires_at=expires_at)
+            task = replace(task, confirmed=replace(confirmed, needs_lease=fields["controllers"] == "Elected"))
         self.lab.monkeypatch.setenv(TASK_VARIABLE, TypeAdapter(KeyRestoreTask).dump_json(task).decode())
         result = await restore.main(self.lab.folder)
         assert len(Succeeded(result).to_json().encode()) < 4096

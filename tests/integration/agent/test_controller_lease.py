@@ -9,12 +9,14 @@ import pytest
 
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.common.progress import Progress
+from etcd_operator.agent.keyspace import restore
 from etcd_operator.agent.keyspace.lease import ControllerLease
 from etcd_operator.core.keyspace import election
 from etcd_operator.core.keyspace.objects import Lease, read_lease
 from etcd_operator.core.keyspace.selection import Selection
 from integration.agent.key_restore_pod import Pod, lab, values
 from integration.continuous import Lab
+from support.keyspace import in_protobuf, stored
 from support.leases import stored_lease
 
 __all__ = ["lab"]
@@ -112,6 +114,38 @@ async def test_encrypted_lease_is_left_alone(lab: Lab) -> None:
     assert preview["preview"]["controllers"] == "Unelected"
     assert (await pod.run(preview))["result"]["keys"] == 1
     assert (await values(lab))[KEY] == b"k8s:enc:aescbc:v1:a:1234"
+
+
+async def test_lease_that_is_gone_after_the_preview_stops_the_undelete(lab: Lab) -> None:
+    pod = await delete_shop(lab)
+    preview = await pod.run()
+    await lab.etcd.etcdctl("del", KEY.decode())
+    assert "no longer has a usable Lease" in (await pod.run(preview))["refusal"]
+    assert SHOP not in await values(lab)
+
+
+async def test_objects_of_an_aggregated_api_have_no_lease(lab: Lab) -> None:
+    route = b"/openshift.io/routes/shop/web"
+    await put(lab, route, in_protobuf("route.openshift.io/v1 Route", "web", "shop"))
+    pod = await Pod.for_new_backup(lab, Selection(prefix="/openshift.io", resources=("routes",)))
+    await lab.etcd.etcdctl("del", route.decode())
+    preview = (await pod.run())["preview"]
+    assert (preview["apiServerPrefix"], preview["controllers"]) == ("/openshift.io", None)
+
+
+@pytest.mark.merge
+async def test_orphan_that_the_next_garbage_collector_deletes_is_reported(lab: Lab) -> None:
+    lab.monkeypatch.setattr(restore, "SETTLE_SECONDS", 0.1)
+    orphan = b"/t/configmaps/shop/orphan"
+    await put(lab, orphan, stored("orphan", owner="unknown"))
+    pod = await Pod.for_new_backup(lab, replace(UNDELETE, objects=("configmap/orphan",), namespaces=("shop",)))
+    await lab.etcd.etcdctl("del", orphan.decode())
+    writing = asyncio.create_task(pod.run(await pod.run()))
+    while (await current_lease(lab)).holder and not writing.done():
+        await asyncio.wait([writing], timeout=0.05)
+    await lab.etcd.etcdctl("del", orphan.decode())
+    await put(lab, KEY, stored_lease(datetime.now(UTC), SECONDS))
+    assert (await writing)["result"]["deleted"] == ["configmap/orphan in namespace shop"]
 
 
 async def test_tenant_restore_outlasts_the_lease(lab: Lab) -> None:

@@ -12,9 +12,11 @@ from etcd_operator.api.key_restore import EtcdKeyRestore
 from etcd_operator.controllers.keyrestore.plan import plan_key_restore
 from etcd_operator.controllers.keyrestore.state import Observation
 from etcd_operator.core.backup.protected import ProtectedEtcd
+from etcd_operator.core.kube.annotations import annotation_warnings
 from etcd_operator.core.kube.conditions import as_json
-from etcd_operator.core.kube.names import Manifest
+from etcd_operator.core.kube.names import CONTROLLERS_STOPPED, Manifest
 from etcd_operator.core.kube.timestamps import timestamp
+from etcd_operator.core.kube.views import KubeObject
 from etcd_operator.core.problem import Problem
 from support.helpers import agent_error, agent_result
 from support.merge_patch import merged
@@ -157,6 +159,7 @@ def test_only_a_pod_that_is_writing_outlasts_the_timeout(changes: dict[str, Any]
     [
         (agent_result({"result": {"keys": 1}}), "Completed"),
         (agent_result({"result": {"keys": 1}, "refusal": "A client is writing."}), "Failed"),
+        (agent_result({"result": {"keys": 1, "deleted": ["configmap/a"]}}), "Failed"),
         (agent_result({}), "Failed"),
         (agent_error("", retryable=False), "Failed"),
         (agent_error("", retryable=False, code="DecryptionKeyMissing"), "Restoring"),
@@ -184,6 +187,52 @@ def test_undelete_advises_a_restart_only_without_a_lease(
     preview = {"id": "id", "revision": 9, "apiServerPrefix": prefix, "controllers": controllers}
     warning = plan_key_restore(observe(spec=spec, status={"preview": preview})).warning or ""
     assert ("Stop kube-controller-manager" in warning) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("kind", "mode"), [("EtcdCluster", "Missing"), ("EtcdCluster", "Replace"), ("UnmanagedEtcd", "Missing")]
+)
+@pytest.mark.parametrize(
+    ("controllers", "stopped", "may_write"),
+    [
+        ("Elected", "", True),
+        ("Unelected", "", False),
+        (None, "", False),
+        ("Unelected", "earlier", False),
+        ("Unelected", "id", True),
+    ],
+)
+def test_controllers_without_a_lease_need_a_second_confirmation(
+    kind: str, mode: str, controllers: str | None, stopped: str, may_write: bool
+) -> None:
+    observed = observe(
+        "AwaitingConfirmation",
+        metadata={"annotations": {CONTROLLERS_STOPPED: stopped} if stopped else {}},
+        spec={"clusterRef": {"kind": kind, "name": "a"}, "mode": mode},
+        status={"preview": {"id": "id", "revision": 9, "apiServerPrefix": "/registry", "controllers": controllers}},
+    )
+    plan = plan_key_restore(observed)
+    assert plan.problem is not None
+    assert (plan.phase, plan.problem.transient) == ("Restoring" if may_write else "AwaitingConfirmation", may_write)
+    command = f"kubectl annotate etcdkeyrestore keys -n ns --overwrite {CONTROLLERS_STOPPED}=id"
+    assert (command in plan.problem.message) != may_write
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_ignored"), [("EtcdKeyRestore", False), ("EtcdCluster", False), ("EtcdBackup", True)]
+)
+def test_confirmation_is_not_reported_as_a_misplaced_annotation(kind: str, is_ignored: bool) -> None:
+    resource = KubeObject({"metadata": {"annotations": {CONTROLLERS_STOPPED: "id"}}})
+    assert bool(annotation_warnings(kind, resource)) == is_ignored
+
+
+def test_failure_names_the_objects_that_were_deleted_again() -> None:
+    report = agent_result({"result": {"keys": 1, "deleted": ["configmap/a"]}})
+    plan = plan_key_restore(observe(spec={"mode": "Missing"}, run=store_run(report)))
+    assert plan.problem is not None
+    assert plan.result is not None
+    assert (plan.problem.reason, plan.result.deleted) == ("DeletedAgain", ("configmap/a",))
+    assert "configmap/a" in plan.problem.message
 
 
 def test_undelete_is_refused_while_k3s_runs_its_controllers() -> None:

@@ -21,6 +21,8 @@ from etcd_operator.core.keyspace.objects import Lease, read_lease, with_lease
 
 _HOLDER_PREFIX = "etcdkeyrestore_"
 _RENEWALS_PER_DURATION = 5
+#: The kubelet can delay the restart of a controller manager for longer, if it has exited several times.
+_SUCCESSOR_TIMEOUT_SECONDS = 60
 
 
 class ControllerLease:
@@ -56,6 +58,16 @@ class ControllerLease:
         if self._is_taken and not await self._hand_over(self._holder):
             message = "kube-controller-manager has started again, because its Lease was not renewed in time."
             raise AgentError(ErrorCode.ETCD_ERROR, message)
+
+    async def wait_for_successor(self) -> None:
+        """Wait for a limited time until a controller manager has taken the released Lease."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_SUCCESSOR_TIMEOUT_SECONDS):
+                while self._is_taken and (found := await self._read()):
+                    _, lease = found
+                    if lease.holder:
+                        return
+                    await asyncio.sleep(seconds_to_outlast(lease) / _RENEWALS_PER_DURATION)
 
     async def _take(self) -> int | None:
         """Return how many seconds the previous holder may still run. Wait while another restore renews the Lease."""

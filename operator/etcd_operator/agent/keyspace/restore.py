@@ -8,6 +8,7 @@ import hashlib
 import os
 from collections import defaultdict
 from collections.abc import AsyncIterator, Mapping, Sequence, Set
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
@@ -61,6 +62,8 @@ from etcd_operator.core.store.metadata import BackupManifest
 QUIET_SECONDS = 20.0
 #: How long the garbage collector and other controllers get to react after each round of writes.
 SETTLE_SECONDS = 2.0
+#: A garbage collector that has just started gets this many times as long.
+_STARTUP_FACTOR = 5
 #: etcd loads all values of a page at once.
 _KEYS_PER_PAGE = 64
 #: A value takes whole pages of the database, or shares pages that are not full.
@@ -131,6 +134,7 @@ class KeyRestore:
         self._layout = learn_layout(KeyLayout(()), backup)
         self._live_encodings: dict[str, set[Encoding]] = {}
         self._lease: ControllerLease | None = None
+        self._written: set[bytes] = set()
 
     @cached_property
     def _scope(self) -> Scope | None:
@@ -159,6 +163,8 @@ class KeyRestore:
             "controllers": await self._describe_controllers(),
             **preview_fields(comparison, changes),
         }
+        if self._scope:  # The garbage collector also deletes the objects of an aggregated API.
+            preview["apiServerPrefix"] = printable(self._scope.prefix[:-1])
         try:
             if changes.refusal:
                 raise RefusedError(changes.refusal)
@@ -187,7 +193,11 @@ class KeyRestore:
         if self._pending(comparison, changes) and datetime.now(UTC) > confirmed.expires_at:
             raise RefusedError("The restore expired before its pod could write (spec.expiresAfter).")
         if not self._task.replaces:
-            return await self._create_without_controllers(comparison, changes)
+            if self._scope and self._pending(comparison, changes):
+                comparison = await self._create_objects(comparison, changes, self._scope.prefix, confirmed.needs_lease)
+            else:
+                comparison = await self._create(comparison, changes)
+            return _verify_created(comparison, changes, self._written)
         self._progress.begin("Writing", len(changes.writes))
         for transaction in transactions:
             if rejected := await self._send(transaction):
@@ -226,17 +236,34 @@ class KeyRestore:
         if plane and plane.lease_seconds > QUIET_SECONDS:
             await asyncio.sleep(plane.lease_seconds - QUIET_SECONDS)
 
-    async def _create_without_controllers(self, comparison: Comparison, confirmed: WritePlan) -> dict[str, Any]:
-        if self._scope is None or self._is_k3s or not self._pending(comparison, confirmed):
-            return await self._create(comparison, confirmed)
-        self._lease = ControllerLease(self._client, self._endpoint, self._scope.prefix + LEASE_KEY, self._task.uid)
-        async with self._lease.hold(self._progress):
-            return await self._create(await self._read_again(comparison), confirmed)
+    async def _create_objects(
+        self, comparison: Comparison, confirmed: WritePlan, prefix: bytes, needs_lease: bool
+    ) -> Comparison:
+        """Create the objects while no controller manager leads. Return what is live afterward."""
+        if needs_lease and await self._describe_controllers() != "Elected":
+            raise RefusedError("kube-controller-manager no longer has a usable Lease, so it cannot be restarted.")
+        if not self._is_k3s:
+            self._lease = ControllerLease(self._client, self._endpoint, prefix + LEASE_KEY, self._task.uid)
+        async with self._lease.hold(self._progress) if self._lease else nullcontext():
+            comparison = await self._create(await self._read_again(comparison), confirmed)
+        return await self._read_orphans_again(comparison, confirmed)
 
-    async def _create(self, comparison: Comparison, confirmed: WritePlan) -> dict[str, Any]:
+    async def _read_orphans_again(self, comparison: Comparison, confirmed: WritePlan) -> Comparison:
+        """Let the next garbage collector see the objects that it may delete."""
+        orphans = comparison.find_possible_orphans(change.key for change in confirmed.writes)
+        if not orphans:
+            return comparison
+        if self._lease:
+            await self._lease.wait_for_successor()
+        await asyncio.sleep(_STARTUP_FACTOR * SETTLE_SECONDS)
+        later = (await self._read_again(comparison)).live
+        live = {key: facts for key, facts in comparison.live.items() if key not in orphans}
+        return replace(comparison, live=live | {key: later[key] for key in orphans & later.keys()})
+
+    async def _create(self, comparison: Comparison, confirmed: WritePlan) -> Comparison:
         """Create the confirmed keys, except for keys that conflict with objects created since the preview."""
         self._progress.begin("Writing", len(confirmed.writes))
-        pending, written = {change.key for change in confirmed.writes}, set[bytes]()
+        pending = {change.key for change in confirmed.writes}
         for keys in build_rounds(confirmed.writes, comparison.resource_of):
             # Drop the objects that are still missing after their round, so that their dependents are skipped.
             possible = {
@@ -247,11 +274,11 @@ class KeyRestore:
             for transaction in build_transactions(writes, comparison.resource_of, self._task.limits):
                 created = {change.key for change in transaction}.difference(await self._send(transaction))
                 _log_written(created)
-                written |= created
+                self._written |= created
             pending -= keys
             await asyncio.sleep(SETTLE_SECONDS)
             comparison = await self._read_again(comparison)
-        return _verify_created(comparison, confirmed, written)
+        return comparison
 
     async def _compare(self) -> Comparison:
         self._progress.begin("Comparing")
@@ -385,9 +412,10 @@ def _verify_created(comparison: Comparison, changes: WritePlan, written: Set[byt
     restored, skipped, deleted = [], [], []
     for key in (change.key for change in changes.writes):
         wanted, live = comparison.selected[key], comparison.live.get(key)
-        if key in written and (live is None or live.is_terminating or live.has_other_uid(wanted)):
+        was_created = key in written or (live is not None and live.is_copy_of(wanted))
+        if was_created and (live is None or live.is_terminating or live.has_other_uid(wanted)):
             deleted.append(comparison.describe(key))
-        elif key in written or (live and live.is_copy_of(wanted) and not live.is_terminating):
+        elif was_created:
             restored.append(comparison.describe(key))
             _log_written({key} - written)
         else:

@@ -29,9 +29,9 @@ from etcd_operator.core.helper.pod import mounts_claim
 from etcd_operator.core.helper.protocol import ErrorCode, Failed, Succeeded
 from etcd_operator.core.helper.status import helper_status
 from etcd_operator.core.kube.managed_fields import field_set_at
-from etcd_operator.core.kube.names import RESTORE_FINALIZER
+from etcd_operator.core.kube.names import CONTROLLERS_STOPPED, RESTORE_FINALIZER
 from etcd_operator.core.kube.timestamps import timestamp
-from etcd_operator.core.problem import Problem, count_of, sentences
+from etcd_operator.core.problem import Problem, count_of, list_names, sentences
 from etcd_operator.core.steps import Create, Step, update_metadata
 
 #: No watch reports the pods of a control plane.
@@ -72,11 +72,17 @@ def _warn_about_controllers(observed: Observation) -> str | None:
     preview = observed.preview
     if preview and preview.controllers == "Elected":
         return None
-    prefix = preview.api_server_prefix if preview else None
     restarted_at, survivors = observed.restore.status.restarted_at, None
     if restarted_at and current_phase(observed) == "Restoring":
         survivors = describe_survivors(observed.controllers, restarted_at, observed.at)
-    return sentences(advise_manual_restart(observed.controllers, [prefix] if prefix else []), survivors) or None
+    return sentences(_advise_stopping_controllers(observed), survivors) or None
+
+
+def _advise_stopping_controllers(observed: Observation) -> str | None:
+    preview = observed.preview
+    if preview is None or preview.api_server_prefix is None or preview.controllers == "Elected":
+        return None
+    return advise_manual_restart(observed.controllers, [preview.api_server_prefix])
 
 
 def current_phase(observed: Observation) -> KeyRestorePhase:
@@ -145,7 +151,13 @@ def _complete(observed: Observation, result: KeyRestoreResult) -> KeyRestorePlan
     if result.skipped:
         message += " Some objects were skipped because of new conflicts since the preview (status.result.skipped)."
     if result.deleted:
-        message += " Some objects were deleted again at once (status.result.deleted). Check that their owners exist."
+        message = sentences(
+            f"Restored objects were deleted again: {list_names(result.deleted, limit=3)} (status.result.deleted).",
+            message,
+            "Check that their owners exist and that kube-controller-manager was stopped, and undelete them again.",
+        )
+        problem = Problem(reason=RestoreReason.DELETED_AGAIN, message=message)
+        return KeyRestorePlan(phase="Failed", problem=problem, result=result)
     return replace(_progress("Completed", sentences(message, _warn_about_controllers(observed))), result=result)
 
 
@@ -265,6 +277,21 @@ def _ask_for_confirmation(observed: Observation, preview: KeyRestorePreview) -> 
     return replace(_progress("AwaitingConfirmation", message), preview=preview)
 
 
+def _ask_to_stop_controllers(observed: Observation) -> KeyRestorePlan | None:
+    """Once the restart has begun, a selector can briefly match no pod, which must not raise the question."""
+    metadata, preview = observed.restore.metadata, observed.restore.status.preview
+    assert preview is not None
+    advice, has_begun = _advise_stopping_controllers(observed), current_phase(observed) in ("Restarting", "Restoring")
+    if advice is None or has_begun or metadata.annotations.get(CONTROLLERS_STOPPED) == preview.id:
+        return None
+    message = (
+        f"{advice} When it is stopped, run 'kubectl annotate etcdkeyrestore {metadata.name} -n {metadata.namespace} "
+        f"--overwrite {CONTROLLERS_STOPPED}={preview.id}'."
+    )
+    problem = Problem(reason=RestoreReason.CONTROLLERS_NOT_RESTARTED, message=message)
+    return KeyRestorePlan(phase="AwaitingConfirmation", problem=problem)
+
+
 def _ensure_safety_snapshot(observed: Observation) -> KeyRestorePlan | None:
     restore, snapshot, name = observed.restore, observed.snapshot, snapshot_name(observed.restore)
     if restore.spec.mode != "Replace":
@@ -347,6 +374,7 @@ _RULES: tuple[Callable[[Observation], KeyRestorePlan | None], ...] = (
     _select_source,
     _preview,
     _wait_for_confirmation,
+    _ask_to_stop_controllers,
     _ensure_safety_snapshot,
     _restart_controllers,
 )

@@ -84,7 +84,12 @@ def build_run(restore: EtcdKeyRestore, cluster: ProtectedEtcd, source: RestoreSo
     etcd = cluster.access
     confirmed = None
     if preview and restore.status.phase == "Restoring":
-        confirmed = ConfirmedPreview(id=preview.id, revision=preview.revision, expires_at=expiry_of(restore))
+        confirmed = ConfirmedPreview(
+            id=preview.id,
+            revision=preview.revision,
+            expires_at=expiry_of(restore),
+            needs_lease=preview.controllers == "Elected",
+        )
     task = KeyRestoreTask(
         uid=restore.metadata.uid,
         address=etcd.client,

@@ -75,6 +75,7 @@ class RestoreReason(StrEnum):
     EXPIRED = "Expired"
     SUPERSEDED = "Superseded"
     CONTROLLERS_NOT_RESTARTED = "ControllersNotRestarted"
+    DELETED_AGAIN = "DeletedAgain"
     # The EtcdRestore was recreated after its request had ended.
     ALREADY_FINISHED = "AlreadyFinished"
 

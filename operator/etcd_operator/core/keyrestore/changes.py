@@ -6,7 +6,7 @@ interrupted restore can continue. This module plans for plain keys and whole ten
 
 import hashlib
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
@@ -132,6 +132,12 @@ class Comparison:
         if key not in self.selected and key not in self._further_facts and key in self.backup:
             self._further_facts[key] = KeyFacts.of(self.backup[key], self.layout)
         return self.selected.get(key) or self._further_facts.get(key)
+
+    def find_possible_orphans(self, keys: Iterable[bytes]) -> set[bytes]:
+        """Of some selected keys, return the live ones whose owners are unreadable or missing."""
+        live_uids = {facts.stored.uid for facts in self.live.values() if facts.stored}
+        objects = ((key, self.selected[key].stored) for key in keys if key in self.live)
+        return {key for key, item in objects if not item or (item.owner_uids and live_uids.isdisjoint(item.owner_uids))}
 
     def without_later_keys(self) -> Self:
         """Omit the live keys that were created after the preview."""

@@ -13,11 +13,15 @@ from etcd_operator.core.keyspace.selection import Selection
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConfirmedPreview:
-    """The preview that the user has confirmed, and the time after which the writing must not start."""
+    """The preview that the user has confirmed, and the time after which the writing must not start.
+
+    `needs_lease` means that the preview found an active Lease, so nobody was asked to stop the controller manager.
+    """
 
     id: str
     revision: int
     expires_at: datetime
+    needs_lease: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

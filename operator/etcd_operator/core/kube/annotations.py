@@ -14,7 +14,7 @@ from etcd_operator.core.kube import names as n
 from etcd_operator.core.kube.views import KubeObject
 
 MAX_ANNOTATION_WARNINGS = 10
-#: The annotations that users set, and the kind on which each has an effect.
+#: The annotations that users set, and the kinds on which each has an effect.
 USER_ANNOTATIONS = {
     n.RESTART: "EtcdCluster",
     n.DEFRAGMENT: "EtcdCluster",
@@ -25,7 +25,7 @@ USER_ANNOTATIONS = {
     n.ALLOW_UNCHECKED_REPLACEMENT: "EtcdCluster",
     n.REPLACE_VOLUME: "EtcdCluster",
     n.KEEP_CURRENT_DATA: "EtcdCluster",
-    n.CONTROLLERS_STOPPED: "EtcdCluster",
+    n.CONTROLLERS_STOPPED: "EtcdCluster or EtcdKeyRestore",
     n.GIVE_UP_PREVIOUS_DATA: "EtcdCluster",
     n.APPROVE_ROLLOUT: "EtcdCluster",
     n.SKIP_ROLLOUT: "EtcdCluster",
@@ -78,7 +78,7 @@ def _advice(kind: str, key: str, value: str) -> str | None:
         return None
     if key not in USER_ANNOTATIONS:
         return _unknown_key_advice(key)
-    if kind != USER_ANNOTATIONS[key]:
+    if kind not in USER_ANNOTATIONS[key].split(" or "):
         return f"Set it on the {USER_ANNOTATIONS[key]}."
     if key == n.ALLOW_UNCHECKED_REPLACEMENT and value not in ("true", "false"):
         return 'Its value must be "true" or "false".'

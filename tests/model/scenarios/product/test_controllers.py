@@ -320,12 +320,20 @@ def test_undelete_keeps_a_selected_api_server_available(world: Simulation) -> No
     assert not warnings(world)
 
 
-def test_undelete_warns_instead_of_stopping_the_only_api_server(world: Simulation) -> None:
+def test_undelete_asks_instead_of_stopping_the_only_api_server(world: Simulation) -> None:
     start(world, {"matchLabels": {"app": "red"}})
     world.store.patch("Deployment", "red", {"spec": {"strategy": {"type": "Recreate"}}})
     before = set(world.api_servers["red"].instances)
     request_undelete(world)
     assert ADVICE in world.status(*KEY_RESTORE)["warning"]
+    world.user.confirm_key_restore("a-keys")
+    world.run(40)
+    status = world.status(*KEY_RESTORE)
+    assert status["phase"] == "AwaitingConfirmation"
+    assert KubeObject({"status": status}).condition("Degraded").status == "True"
+    request = re.search(rf"{ADVICE}.* {CONTROLLERS_STOPPED}=(\w+)", status["message"])
+    assert request, status["message"]
+    world.store.patch(*KEY_RESTORE, {"metadata": {"annotations": {CONTROLLERS_STOPPED: request[1]}}})
     confirm(world)
     assert set(world.api_servers["red"].instances) == before
 

@@ -642,7 +642,7 @@ spec:
                   description: |-
                     Phase of the restore. Keys are written only in the phase Restoring.
 
-                    Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see spec.confirm. Snapshotting: the current data is being backed up. Restarting: the pods in the binding's spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.
+                    Pending: the backup is being selected. Previewing: it is being compared with the cluster. AwaitingConfirmation: see status.message. Snapshotting: the current data is being backed up. Restarting: the pods in the binding's spec.controllerSelector are being replaced. Completed, Failed: the restore has ended.
                   type: string
                   enum:
                     - Pending
@@ -1161,7 +1161,7 @@ spec:
                   format: date-time
                   maxLength: 64
                 result:
-                  description: What was written. Present in the phase Completed.
+                  description: What was written. Present once the pod has finished writing.
                   type: object
                   required:
                     - keys
@@ -1188,8 +1188,8 @@ spec:
                         type: string
                         maxLength: 512
                     deleted:
-                      description: Objects that were deleted again at once, for example because their owner does
-                        not exist. They do not count.
+                      description: Objects that were deleted again, for example because their owner does not exist.
+                        The restore then fails.
                       type: array
                       maxItems: 64
                       x-kubernetes-list-type: atomic
