@@ -167,7 +167,6 @@ class ApiServer:
         signing_key = self._pki.signing_key()
         etcd = self._external_etcd_flags or {"etcd-servers": f"http://127.0.0.1:{self._etcd_port}"}
         return [
-            *(f"--{flag}={value}" for flag, value in etcd.items()),
             "--bind-address=127.0.0.1",
             "--advertise-address=127.0.0.1",
             f"--secure-port={self.port}",
@@ -186,6 +185,7 @@ class ApiServer:
             f"--audit-log-path={self.audit_log}",
             "--audit-log-mode=blocking-strict",
             "--shutdown-delay-duration=0s",
+            *(f"--{flag}={value}" for flag, value in etcd.items()),  # The last of two equal flags applies.
         ]
 
     def _spawn(self, program: str, arguments: Sequence[str]) -> subprocess.Popen[bytes]:

@@ -2,9 +2,8 @@
 
 import asyncio
 import json
-import subprocess
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -19,68 +18,19 @@ from etcd_operator.core.keyspace import election
 from etcd_operator.core.keyspace.layout import KeyLayout
 from etcd_operator.core.keyspace.objects import read_identity, read_object, without_owners
 from etcd_operator.core.keyspace.selection import Selection
-from etcd_operator.core.kube.names import Manifest
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.selection import Query
 from etcd_operator.core.store.timelines import KnownCluster
+from integration.agent.guest import Guest
 from integration.agent.key_restore_pod import Pod, lab, values
 from integration.api_server import ApiServer
 from integration.continuous import Lab
 from localcluster import versions
-from localcluster.build.artifacts import ensure_kubectl
-from localcluster.progress import Progress
 
 __all__ = ["lab"]
 
 TEMPLATE = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
 WORKLOAD = {"selector": {"matchLabels": {"app": "web"}}, "template": TEMPLATE}
-NO_FINALIZERS = ("--type=merge", "-p", '{"metadata":{"finalizers":null}}')
-
-
-@dataclass
-class Guest:
-    """An API server on the etcd of the lab. Commands use its namespace shop."""
-
-    server: ApiServer
-
-    def kubectl(self, *arguments: str, stdin: Manifest | None = None) -> str:
-        command = [str(ensure_kubectl(Progress())), f"--kubeconfig={self.server.admin_kubeconfig}", "-n", "shop"]
-        return subprocess.check_output([*command, *arguments], input=json.dumps(stdin), text=True, timeout=60)
-
-    def apply(self, kind: str, name: str, spec: Any = None, version: str = "v1", **metadata: Any) -> str:
-        """Return the object's UID."""
-        manifest = {"apiVersion": version, "kind": kind, "metadata": {"name": name, **metadata}}
-        manifest |= {"spec": spec} if spec else {}
-        return self.kubectl("apply", "--validate=false", "-f", "-", "-o", "jsonpath={.metadata.uid}", stdin=manifest)
-
-    def remove(self, *objects: str) -> None:
-        self.kubectl("patch", *objects, *NO_FINALIZERS)
-        self.kubectl("delete", *objects)
-
-    def names(self, resources: str) -> list[str]:
-        return self.kubectl("get", resources, "--all-namespaces", "-o", "name").split()
-
-    def bind(self, name: str, **source: Any) -> None:
-        """Create a claim and a volume that is erased without it."""
-        size, modes = {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"]}
-        uid = self.apply("PersistentVolumeClaim", name, {"volumeName": name, "resources": {"requests": size}, **modes})
-        spec = {"capacity": size, "persistentVolumeReclaimPolicy": "Delete", **modes}
-        source = source or {"hostPath": {"path": "/tmp/disk"}}
-        self.apply(
-            "PersistentVolume", name, {**spec, **source, "claimRef": {"namespace": "shop", "name": name, "uid": uid}}
-        )
-
-    def define_widgets(self, *names: str) -> None:
-        """Serve these versions, and declare that all objects are stored in the last one."""
-        schema = {"openAPIV3Schema": {"type": "object"}}
-        served = [{"name": name, "served": True, "storage": name == names[-1], "schema": schema} for name in names]
-        spec = {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}}
-        self.apply(
-            "CustomResourceDefinition", "widgets.example.com", spec | {"versions": served}, "apiextensions.k8s.io/v1"
-        )
-        status = json.dumps({"status": {"storedVersions": names[-1:]}})
-        self.kubectl("patch", "crd/widgets.example.com", "--subresource=status", "--type=merge", "-p", status)
-        self.kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")
 
 
 @pytest.fixture

@@ -34,6 +34,7 @@ from etcd_operator.core.etcd.errors import EtcdError
 from etcd_operator.core.etcd.model import FULL_QUOTA_FRACTION, Endpoint, GuardedWrite, KeyValue, MemberReport, hex_id
 from etcd_operator.core.helper.protocol import NAME_VARIABLE, TASK_VARIABLE, ErrorCode
 from etcd_operator.core.history.keys import KeyFilter
+from etcd_operator.core.keyrestore.allocations import Allocators
 from etcd_operator.core.keyrestore.changes import (
     Comparison,
     KeyFacts,
@@ -52,8 +53,16 @@ from etcd_operator.core.keyrestore.scope import Scope, find_scope, ranges_to_com
 from etcd_operator.core.keyrestore.state import Encoding, Undelete
 from etcd_operator.core.keyrestore.transactions import build_rounds, build_transactions
 from etcd_operator.core.keyspace.election import K3S_KEY, LEASE_KEY, ControlPlane
-from etcd_operator.core.keyspace.layout import KeyLayout, KeyRange, printable, range_of_directory, resource_directory
-from etcd_operator.core.keyspace.objects import learn_layout
+from etcd_operator.core.keyspace.layout import (
+    BITMAPS,
+    KeyLayout,
+    KeyRange,
+    Location,
+    printable,
+    range_of_directory,
+    resource_directory,
+)
+from etcd_operator.core.keyspace.objects import Address, learn_layout
 from etcd_operator.core.keyspace.selection import RefusedError, Selection, select_keys
 from etcd_operator.core.snapshot.errors import InvalidSnapshotError
 from etcd_operator.core.store.metadata import BackupManifest
@@ -64,6 +73,8 @@ QUIET_SECONDS = 20.0
 SETTLE_SECONDS = 2.0
 #: A garbage collector that has just started gets this many times as long.
 _STARTUP_FACTOR = 5
+#: kube-apiserver cancels a write after this time (requestTimeoutUpperBound in k8s.io/apiserver).
+API_REQUEST_SECONDS = 34.0
 #: etcd loads all values of a page at once.
 _KEYS_PER_PAGE = 64
 #: A value takes whole pages of the database, or shares pages that are not full.
@@ -135,6 +146,7 @@ class KeyRestore:
         self._live_encodings: dict[str, set[Encoding]] = {}
         self._lease: ControllerLease | None = None
         self._written: set[bytes] = set()
+        self._leaked: Set[Address] = set()
 
     @cached_property
     def _scope(self) -> Scope | None:
@@ -200,8 +212,9 @@ class KeyRestore:
             return _verify_created(comparison, changes, self._written)
         self._progress.begin("Writing", len(changes.writes))
         for transaction in transactions:
-            if rejected := await self._send(transaction):
+            if rejected := await self._send([change.guarded(self._backup) for change in transaction]):
                 raise other_writer_error(comparison, rejected[0])
+            self._progress.done += len(transaction)
         await asyncio.sleep(SETTLE_SECONDS)
         comparison = await self._read_again(comparison)
         check_no_other_writer(comparison, self._task.selection)
@@ -242,11 +255,30 @@ class KeyRestore:
         """Create the objects while no controller manager leads. Return what is live afterward."""
         if needs_lease and await self._describe_controllers() != "Elected":
             raise RefusedError("kube-controller-manager no longer has a usable Lease, so it cannot be restarted.")
+        self._leaked = await self._find_leaked(comparison, confirmed)
         if not self._is_k3s:
             self._lease = ControllerLease(self._client, self._endpoint, prefix + LEASE_KEY, self._task.uid)
         async with self._lease.hold(self._progress) if self._lease else nullcontext():
             comparison = await self._create(await self._read_again(comparison), confirmed)
         return await self._read_orphans_again(comparison, confirmed)
+
+    async def _find_leaked(self, comparison: Comparison, confirmed: WritePlan) -> set[Address]:
+        """Return the needed addresses that are allocated without a Service, as after a deletion with etcdctl.
+
+        A request that is about to store its Service looks the same. The wait lets the next comparison see that Service.
+        """
+        needed = {address for change in self._pending(comparison, confirmed) for address in change.addresses}
+        needed -= {address for facts in comparison.live.values() if facts.stored for address in facts.stored.addresses}
+        leaked = (await self._read_allocators(comparison)).find_allocated(needed) if needed else set()
+        if leaked:
+            await asyncio.sleep(API_REQUEST_SECONDS)
+        return leaked
+
+    async def _read_allocators(self, comparison: Comparison) -> Allocators:
+        assert self._scope is not None
+        bitmaps = range_of_directory(Location(self._scope.prefix, BITMAPS).directory)
+        page = await self._client.range(self._endpoint, *bitmaps, limit=_KEYS_PER_PAGE)
+        return Allocators(comparison, self._scope.prefix, page.pairs)
 
     async def _read_orphans_again(self, comparison: Comparison, confirmed: WritePlan) -> Comparison:
         """Let the next garbage collector see the objects that it may delete."""
@@ -262,23 +294,37 @@ class KeyRestore:
 
     async def _create(self, comparison: Comparison, confirmed: WritePlan) -> Comparison:
         """Create the confirmed keys, except for keys that conflict with objects created since the preview."""
-        self._progress.begin("Writing", len(confirmed.writes))
+        self._progress.begin("Writing", len(self._pending(comparison, confirmed)))
         pending = {change.key for change in confirmed.writes}
         for keys in build_rounds(confirmed.writes, comparison.resource_of):
-            # Drop the objects that are still missing after their round, so that their dependents are skipped.
-            possible = {
-                key: facts for key, facts in comparison.selected.items() if key in pending or key in comparison.live
-            }
-            allowed = self._plan(replace(comparison, selected=possible).without_restored_keys())
-            writes = [change for change in allowed.writes if change.key in keys]
-            for transaction in build_transactions(writes, comparison.resource_of, self._task.limits):
-                created = {change.key for change in transaction}.difference(await self._send(transaction))
-                _log_written(created)
-                self._written |= created
+            while not await self._create_round(comparison, keys, pending):
+                comparison = await self._read_again(comparison)
             pending -= keys
             await asyncio.sleep(SETTLE_SECONDS)
             comparison = await self._read_again(comparison)
         return comparison
+
+    async def _create_round(self, comparison: Comparison, keys: Set[bytes], pending: Set[bytes]) -> bool:
+        """Return False if the API server has allocated an address meanwhile, so that the rest needs a new plan."""
+        # Drop the objects that are still missing after their round, so that their dependents are skipped.
+        possible = {
+            key: facts for key, facts in comparison.selected.items() if key in pending or key in comparison.live
+        }
+        allowed = self._plan(replace(comparison, selected=possible).without_restored_keys())
+        changes = [change for change in self._pending(comparison, allowed) if change.key in keys]
+        for transaction in build_transactions(changes, comparison.resource_of, self._task.limits):
+            if self._scope and any(change.addresses for change in transaction):
+                writes = (await self._read_allocators(comparison)).reserve(transaction, self._leaked, datetime.now(UTC))
+            else:
+                writes = [change.guarded(self._backup) for change in transaction]
+            rejected = await self._send(writes)
+            if any(write.is_required and write.key in rejected for write in writes):
+                return False
+            created = {write.key for write in writes if write.key in keys}.difference(rejected)
+            _log_written(created)
+            self._written |= created
+            self._progress.done += len(transaction)
+        return True
 
     async def _compare(self) -> Comparison:
         self._progress.begin("Comparing")
@@ -379,17 +425,12 @@ class KeyRestore:
             )
         return build_transactions(changes.writes, comparison.resource_of, self._task.limits)
 
-    async def _send(self, transaction: Sequence[PlannedWrite]) -> list[bytes]:
-        """Return the keys whose guards did not hold."""
-        writes = [
-            GuardedWrite(key=change.key, value=change.value_from(self._backup), mod_revision=change.mod_revision)
-            for change in transaction
-        ]
+    async def _send(self, writes: Sequence[GuardedWrite]) -> list[bytes]:
+        """Return the keys that were not written."""
         await self._check_writable()
         if self._lease:
             await self._lease.check()
         applied = await self._client.write_guarded(self._endpoint, writes)
-        self._progress.done += len(writes)
         return [write.key for write, is_applied in zip(writes, applied, strict=True) if not is_applied]
 
 

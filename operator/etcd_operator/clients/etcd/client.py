@@ -413,11 +413,15 @@ class EtcdClient:
         for write in writes:
             nested = request.success.add().request_txn
             nested.compare.add(key=write.key, target=rpc.Compare.MOD, mod_revision=write.mod_revision)
+            if write.is_required:
+                request.compare.extend(nested.compare)
             if write.value is None:
                 nested.success.add().request_delete_range.key = write.key
             else:
                 nested.success.add(request_put=rpc.PutRequest(key=write.key, value=write.value))
         response = await self._call(endpoint, "KV", "Txn", request, rpc.TxnResponse, timeout)
+        if not response.succeeded:
+            return [False] * len(writes)
         return [item.response_txn.succeeded for item in response.responses]
 
     async def get(

@@ -84,11 +84,15 @@ class KeyValue:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class GuardedWrite:
-    """A put, or a deletion if `value` is None. It applies only if the key has this `mod_revision`, or 0 if absent."""
+    """A put, or a deletion if `value` is None. It applies only if the key has this `mod_revision`, or 0 if absent.
+
+    If it `is_required` and does not apply, neither does any other write of its transaction.
+    """
 
     key: bytes
     value: bytes | None
     mod_revision: int
+    is_required: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

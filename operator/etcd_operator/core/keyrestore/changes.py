@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
-from etcd_operator.core.etcd.model import KeyValue
+from etcd_operator.core.etcd.model import GuardedWrite, KeyValue
 from etcd_operator.core.keyspace.layout import CRDS, NAMESPACES, KeyLayout, Location, kubectl_type, name_of, printable
-from etcd_operator.core.keyspace.objects import StoredObject, read_encryption_key, read_object, without_owners
+from etcd_operator.core.keyspace.objects import Address, StoredObject, read_encryption_key, read_object, without_owners
 from etcd_operator.core.keyspace.selection import RefusedError, Selection
 from etcd_operator.core.problem import list_names
 
@@ -83,6 +83,14 @@ class PlannedWrite:
     @classmethod
     def creation(cls, key: bytes, facts: KeyFacts) -> Self:
         return cls(key=key, action="create", size_bytes=facts.size_bytes, stored=facts.stored)
+
+    @property
+    def addresses(self) -> frozenset[Address]:
+        """What an undelete must reserve with this write."""
+        return self.stored.addresses if self.stored else frozenset()
+
+    def guarded(self, backup: Mapping[bytes, KeyValue]) -> GuardedWrite:
+        return GuardedWrite(key=self.key, value=self.value_from(backup), mod_revision=self.mod_revision)
 
     def value_from(self, backup: Mapping[bytes, KeyValue]) -> bytes | None:
         """Return the value to write, or None for a deletion."""

@@ -83,7 +83,7 @@ DECISIONS: Final = {
     "secrets": _GRANT,
     "serviceaccounts": _GRANT,
     # Network
-    SERVICES: _CHECKED,
+    SERVICES: _PASSIVE,
     "endpoints": _CHECKED,
     "endpointslices": _CHECKED,
     "ingressclasses": _CLASS,

@@ -11,7 +11,16 @@ from etcd_operator.core.keyrestore.changes import PlannedWrite, WritePlan
 from etcd_operator.core.keyrestore.resources import Returns, decision_for
 from etcd_operator.core.keyrestore.scope import ADOPTED_RESOURCES
 from etcd_operator.core.keyrestore.state import Candidate, Undelete
-from etcd_operator.core.keyspace.layout import CLAIMS, SERVICES, SYSTEM_NAMESPACE_KEY, VOLUMES, name_of, printable
+from etcd_operator.core.keyspace.layout import (
+    CLAIMS,
+    IP_ADDRESSES,
+    SERVICES,
+    SYSTEM_NAMESPACE_KEY,
+    VOLUMES,
+    Location,
+    name_of,
+    printable,
+)
 from etcd_operator.core.keyspace.objects import StoredObject
 from etcd_operator.core.keyspace.selection import RefusedError
 from etcd_operator.core.kube.timestamps import timestamp
@@ -210,9 +219,17 @@ def _check_not_revoked(state: Undelete, candidate: Candidate) -> str | None:
 
 def _check_addresses(state: Undelete, candidate: Candidate) -> str | None:
     """Skip a Service whose IP or node port is in use. The API server would report the conflict only in an event."""
-    for address in sorted(candidate.stored.addresses if candidate.stored else ()):
+    if candidate.resource != SERVICES:
+        return None
+    if candidate.stored is None or (candidate.stored.addresses and state.has_encrypted_allocations):
+        return "its addresses cannot be reserved, because Services are encrypted. Create it from its manifest."
+    for address in sorted(candidate.stored.addresses, key=str):
+        name = f"node port {address}" if isinstance(address, int) else f"address {address}"
         if other := state.service_by_address.get(address):
-            return f"{state.comparison.describe(other)} has taken its {address}. Create it from its manifest."
+            return f"{state.comparison.describe(other)} has taken its {name}. Create it from its manifest."
+        allocation = state.live(Location(state.scope.prefix, IP_ADDRESSES).key(str(address)))
+        if allocation and allocation.parent != f"{SERVICES}/{candidate.location.namespace}/{name_of(candidate.key)}":
+            return f"its {name} is allocated to {printable(allocation.parent.encode())}. Create it from its manifest."
     return None
 
 

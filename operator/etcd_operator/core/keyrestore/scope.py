@@ -9,8 +9,10 @@ from etcd_operator.core.etcd.model import KeyValue
 from etcd_operator.core.keyrestore.changes import Comparison
 from etcd_operator.core.keyrestore.resources import Returns, decision_for, is_resource
 from etcd_operator.core.keyspace.layout import (
+    BITMAPS,
     CLAIMS,
     CRDS,
+    IP_ADDRESSES,
     NAMESPACES,
     SERVICES,
     VOLUMES,
@@ -222,7 +224,9 @@ def ranges_to_compare(comparison: Comparison, scope: Scope) -> set[KeyRange]:
 
 
 def _related_places(place: Location) -> Iterable[Location]:
-    if place.resource in (SERVICES, CRDS):
+    if place.resource == SERVICES:
+        return [Location(place.prefix, resource) for resource in (SERVICES, BITMAPS, IP_ADDRESSES)]
+    if place.resource == CRDS:
         return [Location(place.prefix, SERVICES)]
     if decision_for(place.resource).returns is Returns.IF_EXACT_OR_ALONE:
         pods = place._replace(resource="pods")

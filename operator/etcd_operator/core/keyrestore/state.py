@@ -9,8 +9,8 @@ from typing import NamedTuple, Self
 from etcd_operator.core.keyrestore.changes import Comparison, KeyFacts
 from etcd_operator.core.keyrestore.resources import is_custom
 from etcd_operator.core.keyrestore.scope import Scope
-from etcd_operator.core.keyspace.layout import VOLUMES, Location
-from etcd_operator.core.keyspace.objects import StoredObject
+from etcd_operator.core.keyspace.layout import BITMAPS, IP_ADDRESSES, SERVICES, VOLUMES, Location
+from etcd_operator.core.keyspace.objects import Address, StoredObject
 
 
 class Encoding(NamedTuple):
@@ -117,9 +117,15 @@ class Undelete:
         return {uid: key for key, stored in live if stored for uid in stored.owner_uids}
 
     @cached_property
-    def service_by_address(self) -> Mapping[str, bytes]:
+    def service_by_address(self) -> Mapping[Address, bytes]:
         live = self.comparison.live.items()
         return {address: key for key, facts in live if facts.stored for address in facts.stored.addresses}
+
+    @cached_property
+    def has_encrypted_allocations(self) -> bool:
+        """Whether the addresses in use are unknown. An API server encrypts its bitmaps if it encrypts Services."""
+        encrypted = (key for key, facts in self.comparison.live.items() if facts.encryption_key)
+        return any(self.comparison.resource_of(key) in (SERVICES, BITMAPS, IP_ADDRESSES) for key in encrypted)
 
     @cached_property
     def newcomers(self) -> Mapping[str, Mapping[bytes, StoredObject | None]]:

@@ -21,6 +21,8 @@ _FIRST_RESOURCES = (CRDS, NAMESPACES, "serviceaccounts", CLAIMS, "networkpolicie
 _USUAL_DEPENDENTS = ("replicasets", "jobs", "secrets", "configmaps")
 #: The protobuf framing of one nested transaction, and of the request with its Raft header.
 _WRITE_OVERHEAD_BYTES, _REQUEST_OVERHEAD_BYTES = 48, 512
+#: A Service shares its transaction with its IPAddress objects, and with up to three bitmaps. That of a /12 has 128 KiB.
+_IP_ADDRESS_BYTES, _BITMAPS, _BITMAPS_BYTES = 1024, 3, 160 * 1024
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -33,7 +35,12 @@ class TransactionLimits:
     def allow(self, changes: Sequence[PlannedWrite]) -> bool:
         # The guard repeats the key.
         size_bytes = sum(change.size_bytes + len(change.key) + _WRITE_OVERHEAD_BYTES for change in changes)
-        return len(changes) < self.max_operations and size_bytes + _REQUEST_OVERHEAD_BYTES <= self.max_request_bytes
+        operations = len(changes)
+        if addresses := [address for change in changes for address in change.addresses]:
+            ips = sum(not isinstance(address, int) for address in addresses)
+            operations += ips + _BITMAPS
+            size_bytes += ips * _IP_ADDRESS_BYTES + _BITMAPS_BYTES
+        return operations < self.max_operations and size_bytes + _REQUEST_OVERHEAD_BYTES <= self.max_request_bytes
 
 
 def build_rounds(changes: Sequence[PlannedWrite], resource_of: Callable[[bytes], str]) -> list[set[bytes]]:

@@ -5,6 +5,7 @@ A value that is encrypted at rest, or has another format, is unreadable. Unlike 
 fields that it needs.
 """
 
+import base64
 import json
 import posixpath
 import re
@@ -12,12 +13,22 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from itertools import chain
 from typing import Any, Final
 
 from etcd_operator.core.etcd.model import KeyValue
 from etcd_operator.core.keyspace.disks import DISK_FIELDS, Disk
-from etcd_operator.core.keyspace.layout import CLAIMS, CRDS, SERVICES, VOLUMES, Identity, KeyLayout, printable
+from etcd_operator.core.keyspace.layout import (
+    CLAIMS,
+    CRDS,
+    IP_ADDRESSES,
+    SERVICES,
+    VOLUMES,
+    Identity,
+    KeyLayout,
+    printable,
+)
 from etcd_operator.core.keyspace.schema import find_field, messages_by_kind
 from etcd_operator.core.protobuf import (
     DamagedError,
@@ -61,8 +72,12 @@ _KMS_V2_START: Final = re.compile(rb"k8s:enc:(kms:v2:[^:]*):")
 _KMS_KEY_ID_FIELD: Final = 2
 #: kube-apiserver accepts no longer key ID.
 _MAX_KEY_BYTES: Final = 1024
+#: An API server's bitmap covers only the start of a larger IPv6 network.
+_MAX_IPV6_BITS: Final = 2**16 - 1
 
 Labels = frozenset[tuple[str, str]]
+#: A node port or a cluster IP.
+Address = int | IPv4Address | IPv6Address
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -107,7 +122,8 @@ class StoredObject:
         deleted_at: When the deletion was requested. For a pod, that is before its `deletionTimestamp`.
         selector: The labels that a workload or a Service requires. Further expressions are ignored.
         is_idle: A pod or a Job has finished, or a CronJob is suspended.
-        addresses: What a Service has allocated, such as "address 10.0.0.5" and "node port 30080".
+        addresses: The node ports and cluster IPs of a Service.
+        parent: The "RESOURCE/NAMESPACE/NAME" for which an IPAddress is allocated.
         hosts: The host names of an Ingress.
         volume_name: The PersistentVolume of a PVC, or "".
     """
@@ -120,7 +136,8 @@ class StoredObject:
     labels: Labels = frozenset()
     selector: Labels = frozenset()
     is_idle: bool = False
-    addresses: frozenset[str] = frozenset()
+    addresses: frozenset[Address] = frozenset()
+    parent: str = ""
     hosts: frozenset[str] = frozenset()
     volume_name: str = ""
     volume: Volume | None = None
@@ -134,6 +151,20 @@ class Lease:
     holder: str
     duration_seconds: int
     renewed_at: datetime
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Bitmap:
+    """A RangeAllocation of `size` consecutive addresses. The lowest of its `bits` stands for `first`."""
+
+    first: Address
+    size: int
+    bits: int
+
+    def mask(self, address: Address) -> int:
+        """Return the bit of an address, or 0 if it is outside the range."""
+        offset = int(address) - int(self.first)
+        return 1 << offset if type(address) is type(self.first) and 0 <= offset < self.size else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +203,9 @@ class _Message:
 
     def text(self, name: str) -> str:
         return next(iter(self.texts(name)), "")
+
+    def binary(self, name: str) -> bytes:
+        return b"".join(self._values(name)) if self.type else base64.b64decode(self.text(name))
 
     def integer(self, name: str) -> int:
         return int(next(iter(self._values(name)), 0))
@@ -319,6 +353,29 @@ def with_lease(value: bytes, lease: Lease) -> bytes:
     return PROTOBUF_MAGIC + _read_envelope(value).encode_with(raw=body.encode_with(spec=spec))
 
 
+def read_bitmap(value: bytes) -> Bitmap | None:
+    """Return a stored RangeAllocation, whose range is "30000-32767" or a CIDR, or None if it is unreadable."""
+    try:
+        _, body = _read_parts(value)
+        bits, (first, _, last) = int.from_bytes(body.binary("data")), body.text("range").partition("-")
+        if last:
+            return Bitmap(first=int(first), size=int(last) - int(first) + 1, bits=bits)
+        network = ip_network(first)
+        size = network.num_addresses - 2 if network.version == 4 else min(network.num_addresses - 1, _MAX_IPV6_BITS)
+        return Bitmap(first=network[1], size=size, bits=bits)
+    except _PARSE_ERRORS:
+        return None
+
+
+def with_bits(value: bytes, bits: int) -> bytes:
+    """Replace the bits of a value that `read_bitmap` can read."""
+    data = bits.to_bytes((bits.bit_length() + 7) // 8)
+    if not value.startswith(PROTOBUF_MAGIC):
+        return json.dumps(json.loads(value) | {"data": base64.b64encode(data).decode()}).encode()
+    _, body = _read_parts(value)
+    return PROTOBUF_MAGIC + _read_envelope(value).encode_with(raw=body.encode_with(data=data))
+
+
 def without_owners(value: bytes) -> bytes:
     """Remove `metadata.ownerReferences` from a value that `read_object` can read."""
     if value.startswith(PROTOBUF_MAGIC):
@@ -353,6 +410,9 @@ def _with_details(stored: StoredObject, body: _Message, resource: str) -> Stored
         stored = replace(stored, labels=body.child("metadata").labels("labels"))
     if resource == SERVICES:
         return replace(stored, addresses=_read_addresses(body.child("spec")))
+    if resource == IP_ADDRESSES:
+        parent = body.child("spec").child("parentRef")
+        return replace(stored, parent="/".join(map(parent.text, ("resource", "namespace", "name"))))
     if resource == "ingresses":
         return replace(stored, hosts=frozenset(rule.text("host") for rule in body.child("spec").children("rules")))
     if resource == CLAIMS:
@@ -373,12 +433,12 @@ def _is_idle(resource: str, body: _Message) -> bool:
     return resource == "cronjobs" and bool(body.child("spec").integer("suspend"))
 
 
-def _read_addresses(spec: _Message) -> frozenset[str]:
+def _read_addresses(spec: _Message) -> frozenset[Address]:
     ips = {spec.text("clusterIP"), *spec.texts("clusterIPs")} - {"", "None"}
     ports = {port.integer("nodePort") for port in spec.children("ports")}
     ports.add(spec.integer("healthCheckNodePort"))
-    addresses = {f"address {printable(ip.encode())}" for ip in ips}
-    return frozenset(addresses | {f"node port {port}" for port in ports if port})
+    # Kubernetes used to accept leading zeros.
+    return frozenset({ip_address(re.sub(r"\b0+(?=\d)", "", ip)) for ip in ips} | ports - {0})
 
 
 def _read_volume(spec: _Message) -> Volume:

@@ -411,7 +411,8 @@ def test_claim_that_was_created_again_names_the_volume_with_the_data() -> None:
 
 def transactions(max_operations: int) -> list[list[str]]:
     resource_of, limits = compare(SHOP, {}).resource_of, TransactionLimits(max_operations=max_operations)
-    writes = undelete(SHOP, NO_SHOP | {VOLUME: volume()}, without(WIDGET) | BOUND).writes
+    headless = {SERVICE: stored("service", spec={"clusterIP": "None"})}
+    writes = undelete(SHOP, NO_SHOP | {VOLUME: volume()}, without(WIDGET) | BOUND | headless).writes
     return [[resource_of(change.key) for change in group] for group in build_transactions(writes, resource_of, limits)]
 
 
@@ -422,6 +423,12 @@ def test_owner_shares_a_transaction_with_its_dependents_and_precedes_encrypted_o
     )
     assert transactions(6) == [first, second]
     assert transactions(2) == [[resource] for resource in first + second]
+
+
+def test_service_leaves_room_for_its_ip_address_and_three_bitmaps() -> None:
+    writes = undelete(named("service/web"), without(SERVICE)).writes
+    assert [TransactionLimits(max_operations=limit).allow(writes) for limit in (5, 6)] == [False, True]
+    assert not TransactionLimits(max_request_bytes=128 * 1024).allow(writes)
 
 
 def test_oversized_key_is_refused_before_anything_is_written() -> None:
