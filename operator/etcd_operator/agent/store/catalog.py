@@ -113,5 +113,6 @@ def _describe_damage(manifest: BackupManifest, files: Mapping[str, FileInfo]) ->
     if data.size_bytes != manifest.stored_bytes:
         return f"The file {manifest.data_name} is damaged: it has {data.size_bytes} of {manifest.stored_bytes} bytes."
     if marker in files and data.modified_at <= files[marker].modified_at:
-        return f"The file {manifest.data_name} was found to be damaged. If it is intact again, delete {marker}."
+        advice = f"If it may be intact, run 'kubectl etcd backups' with --verify Checksum, or delete {marker}."
+        return f"The file {manifest.data_name} was found to be damaged. {advice}"
     return ""

@@ -8,6 +8,7 @@ from etcd_operator.api.source import Source
 from etcd_operator.core.backup.lineage import cluster_lineage
 from etcd_operator.core.backup.protected import ProtectedEtcd
 from etcd_operator.core.backup.reasons import RestoreReason
+from etcd_operator.core.backup.selection_pod import selected_origin
 from etcd_operator.core.backup.store_pod import StoreRun
 from etcd_operator.core.helper.protocol import Succeeded
 from etcd_operator.core.problem import Problem
@@ -28,8 +29,7 @@ def check_related(restore: AnyRestore, selection: StoreRun, cluster: ProtectedEt
     source, result = restore.spec.from_, selection.result
     if source.store is None or source.name or not isinstance(result, Succeeded):
         return None
-    backup = result.result
-    origin = f"{backup.get('namespace')}/{backup.get('cluster')}"
+    backup, origin = result.result, selected_origin(selection)
     if is_related(origin, backup.get("cluster_id", ""), cluster):
         return None
     message = (

@@ -99,6 +99,13 @@ def selected_source(run: StoreRun, now: datetime) -> RestoreSource | Problem:
     )
 
 
+def selected_origin(run: StoreRun | None) -> str:
+    """Return the "NAMESPACE/NAME" of the cluster that wrote the selected point, or "" if there is no point."""
+    if run is None or not isinstance(run.result, Succeeded):
+        return ""
+    return f"{run.result.result.get('namespace')}/{run.result.result.get('cluster')}"
+
+
 def recorded_cluster_id(run: StoreRun | None) -> str:
     """Return the etcd cluster ID of the selected point if continuous backup reaches it, and "" for a bare snapshot."""
     if run is None or not isinstance(run.result, Succeeded):

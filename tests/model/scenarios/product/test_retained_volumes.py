@@ -16,6 +16,7 @@ from etcd_operator.core.kube.views import Claim, KubeObject
 from model.scenarios.builders_schedule import CLUSTER, FROM_SCHEDULE, RECORDING, SCHEDULE, restore, start
 from model.scenarios.product.builders import DELETE_VOLUMES, start_cluster
 from model.simulator.product.simulation import Simulation
+from model.simulator.product.user import STORE
 
 CLAIM, VOLUME = "PersistentVolumeClaim", "PersistentVolume"
 COMMAND = "'kubectl etcd adopt-volumes a -n ns'"
@@ -205,6 +206,30 @@ def test_continuous_backup_that_ended_early_is_not_restored(world: Simulation) -
     world.recorders.hang = False
     apply_production(world)
     assert_waits_for_volumes(world)
+
+
+def test_later_backup_of_another_cluster_does_not_replace_the_volumes(world: Simulation) -> None:
+    world.user.create_cluster("e")
+    world.settle()
+    world.user.fill("e", 5)
+    world.user.back_up("e-first")
+    world.settle()
+    start_cluster(world, bootstrap={"from": {"store": STORE}})
+    delete_cluster_and_claims(world)
+    world.user.back_up("e-second")
+    world.settle()
+    apply_again(world)
+    assert_waits_for_volumes(world)
+
+
+def test_consent_for_earlier_data_does_not_hide_the_volumes_of_later_data(world: Simulation) -> None:
+    start_cluster(world)
+    world.user.accept_other_data("a")
+    stop_writing(world)
+    world.user.delete_claims("a")
+    world.store.delete("Pod", "a-0")
+    world.run(10, seconds=15)
+    assert COMMAND in world.status(*CLUSTER)["message"]
 
 
 def test_store_without_backups_does_not_let_the_cluster_start_empty(world: Simulation) -> None:

@@ -11,7 +11,7 @@ from etcd_operator.api.restore import RestoreSource
 from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation, ObservedVolumes
 from etcd_operator.core.apiserver.served_data import describe_consent, is_other_data_accepted
-from etcd_operator.core.backup.selection_pod import recorded_cluster_id
+from etcd_operator.core.backup.selection_pod import recorded_cluster_id, selected_origin
 from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
 from etcd_operator.core.kube.retained_volumes import (
     PersistentVolume,
@@ -107,11 +107,12 @@ def _describe_older_start(observed: Observation, applied: AppliedCluster) -> str
 
 
 def _is_as_new_as_volumes(observed: Observation, point: RestoreSource) -> bool:
-    volumes = waiting_volumes(observed).values()
-    released_at = last_release(volumes)
-    if released_at is None or point.time is None:
+    """A later point of another EtcdCluster does not count, because this one has written to its own copy since."""
+    volumes, run = waiting_volumes(observed).values(), observed.initial_data.run
+    released_at, metadata = last_release(volumes), observed.cluster.metadata
+    if released_at is None or point.time is None or selected_origin(run) != f"{metadata.namespace}/{metadata.name}":
         return False
-    is_recorded = {volume.cluster_id for volume in volumes} == {recorded_cluster_id(observed.initial_data.run)}
+    is_recorded = {volume.cluster_id for volume in volumes} == {recorded_cluster_id(run)}
     return point.time > released_at - (TERMINATION_ALLOWANCE if is_recorded else timedelta())
 
 
@@ -121,7 +122,8 @@ def _describe_refusal(observed: Observation, state: str, *alternatives: str) -> 
 
 def offer_volumes(observed: Observation, applied: AppliedCluster) -> str | None:
     """Name the waiting volumes and the command that hands them over, if the cluster has no data without them."""
-    waiting = waiting_volumes(observed)
+    # A consent that the cluster needed for its start does not cover the volumes on which it has run since.
+    waiting = find_waiting(observed.volumes.leftovers) if applied.bootstrapped else waiting_volumes(observed)
     if waiting and (applied.awaits_backup or _are_needed_for_quorum(waiting, applied)):
         return _describe_offer(observed, waiting)
     return None
