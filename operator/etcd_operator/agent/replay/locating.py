@@ -15,6 +15,7 @@ from etcd_operator.core.store.clocks import describe_doubt, needs_segments
 from etcd_operator.core.store.metadata import BackupManifest
 from etcd_operator.core.store.segments import (
     MAX_INTERRUPTION_MS,
+    MAX_SKEW_MS,
     Recording,
     Span,
     from_milliseconds,
@@ -54,9 +55,26 @@ async def check_clocks(listing: SegmentListing, backup: BackupManifest, time: da
     reader = await SegmentReader.open(listing, timeline_of(backup.namespace, backup.timeline_id), start)
     time_ms, ends_ms = to_milliseconds(time), {span.until_ms for span in reader.spans}
     entries = await reader.unpack(lambda span: needs_segments(span, backup, time_ms, ends_ms))
-    if doubt := describe_doubt([entry.span for entry in entries], backup, time_ms):
+    doubt = describe_doubt([entry.span for entry in entries], backup, time_ms)
+    if doubt := doubt or await _describe_held_clock(reader, entries, time_ms):
         message = f"Cannot tell which revision etcd had at {timestamp(time)}. {doubt} {REVISION_ADVICE}"
         raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False)
+
+
+async def _describe_held_clock(reader: SegmentReader, entries: Sequence[Entry], time_ms: int) -> str:
+    """Find a short jump in the segments of 0.2.0, whose recorder held its time until the node's clock caught up.
+
+    The first write after the jump then has exactly the time at which the previous segment ends.
+    """
+    holders = (entry.span for entry in entries if entry.span.since_ms <= time_ms < entry.span.until_ms)
+    ends_ms = {span.until_ms for span in holders if span.until_ms - span.since_ms > MAX_SKEW_MS}
+    for entry in entries:
+        span = entry.span
+        is_instant = span.revisions and span.since_ms == span.until_ms and span.until_ms in ends_ms
+        if is_instant and span.until_ms in (await reader.read_one(entry, _arrival_ms)).items:
+            end = timestamp(from_milliseconds(span.until_ms))
+            return f"The recorder's clock jumped to {end} after revision {span.first_revision - 1}."
+    return ""
 
 
 async def count_keys(listing: SegmentListing, timeline: str, revision: int) -> int | None:

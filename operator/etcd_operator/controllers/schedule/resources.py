@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from dataclasses import asdict, replace
 
 from etcd_operator.api.schedule import EtcdBackupSchedule
-from etcd_operator.api.units import parse_quantity
 from etcd_operator.core.backup.protected import ProtectedEtcd
 from etcd_operator.core.backup.store_access import (
     AGENT_USER,
@@ -24,7 +23,6 @@ from etcd_operator.core.helper.progress import allow_progress_reads
 from etcd_operator.core.helper.protocol import PROGRESS_PORT, TASK_VARIABLE
 from etcd_operator.core.helper.settings import apply_settings, layer_settings
 from etcd_operator.core.kube.compare import digest
-from etcd_operator.core.kube.merge import keyed_items
 from etcd_operator.core.kube.names import (
     CLIENT_PORT,
     HELPER_FOR,
@@ -36,13 +34,7 @@ from etcd_operator.core.kube.names import (
 )
 from etcd_operator.core.kube.network_policy import allow_dns, allow_object_store, allow_to, pods, policy_spec
 from etcd_operator.core.kube.pod_security import restricted_pod
-from etcd_operator.core.store.continuous import (
-    BUFFER_PATH,
-    MAX_BUFFER_BYTES,
-    SIZE_LIMIT_VARIABLE,
-    STORAGE_LIMIT_VARIABLE,
-    RecorderTask,
-)
+from etcd_operator.core.store.continuous import BUFFER_PATH, MAX_BUFFER_BYTES, STORAGE_LIMIT_VARIABLE, RecorderTask
 
 #: The largest deletion that a watch delivers takes up to 280 MiB. See `clients.etcd.history.MAX_RESPONSE_BYTES`.
 _RECORDER_MEMORY_LIMIT = "384Mi"
@@ -134,7 +126,6 @@ def recorder_deployment(
         containers=[container],
     )
     pod = apply_settings(pod, layer_settings(cluster.helpers, spec.helpers))
-    _pass_size_limit(pod["spec"])
     pod["metadata"]["annotations"][SETTINGS_DIGEST] = destination_digest(schedule)
     if access.service_account:
         pod["spec"]["serviceAccountName"] = access.service_account
@@ -150,15 +141,6 @@ def _with_buffer(access: StoreAccess) -> StoreAccess:
         mounts=(*access.mounts, {"name": _BUFFER_VOLUME, "mountPath": BUFFER_PATH}),
         volumes=(*access.volumes, {"name": _BUFFER_VOLUME, "emptyDir": {"sizeLimit": _BUFFER_SIZE_LIMIT}}),
     )
-
-
-def _pass_size_limit(spec: Manifest) -> None:
-    """Tell the recorder if a pod template has changed the sizeLimit of its emptyDir. No system call shows that."""
-    for volume in keyed_items(spec.get("volumes"), "name"):
-        empty_dir = volume.get("emptyDir") if volume["name"] == _BUFFER_VOLUME else None
-        limit = empty_dir.get("sizeLimit") if isinstance(empty_dir, dict) else None
-        if limit != _BUFFER_SIZE_LIMIT and (limit_bytes := parse_quantity(limit)):
-            spec["containers"][0]["env"].append({"name": SIZE_LIMIT_VARIABLE, "value": str(int(limit_bytes))})
 
 
 def startup_probe(port: int, wait_seconds: int = 30) -> Manifest:

@@ -156,6 +156,21 @@ async def test_idle_recorder_that_was_ahead_gives_no_old_value(
     assert await site.find_changes(100) == {5, 6, 7}
 
 
+@pytest.mark.parametrize("is_packed", [False, True], ids=["loose", "packed"])
+@pytest.mark.parametrize("seconds", [120, 240])
+async def test_short_jump_without_a_restart_gives_no_old_value(tmp_path: Path, is_packed: bool, seconds: int) -> None:
+    site = await started(tmp_path, is_packed=is_packed)
+    site.write(pause=15)
+    site.jump(seconds)
+    first = site.now
+    site.write(2)
+    site.wait(900)
+    site.write()
+    await site.upload()
+    await site.check([first + 15, first + 45])
+    assert await site.find_revision(site.now - 60) == site.true_revision(site.now - 60)
+
+
 async def test_refusal_names_the_clock_and_a_revision_that_works(tmp_path: Path) -> None:
     site = await started(tmp_path)
     site.jump(2 * HOUR)
