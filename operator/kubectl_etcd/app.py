@@ -583,7 +583,7 @@ def adopt_volumes(
     ctx: Context,
     name: Name,
     volume: Annotated[
-        list[str] | None,
+        str | None,
         Option(metavar="PV", help="Adopt this PersistentVolume and the others with its data, even if superseded."),
     ] = None,
     yes: Yes = False,
@@ -596,7 +596,7 @@ def adopt_volumes(
     """
     from kubectl_etcd.commands.volumes import adopt_volumes
 
-    adopt_volumes(ctx.obj, name, volume or (), yes=yes, dry_run=dry_run)
+    adopt_volumes(ctx.obj, name, volume, yes=yes, dry_run=dry_run)
 
 
 @command

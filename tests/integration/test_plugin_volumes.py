@@ -83,8 +83,6 @@ def test_superseded_volumes_are_adopted_only_by_name(plugin: Plugin, kubectl: Ku
     assert_one_line_error(plugin.try_run("adopt-volumes", "a", "--yes"), "--volume")
     newer = leave_volume(kubectl, "a-0")
     assert_one_line_error(plugin.try_run("adopt-volumes", "a", "--volume=typo"), "typo is no leftover")
-    both = (f"--volume={old[1]}", f"--volume={newer}")
-    assert_one_line_error(plugin.try_run("adopt-volumes", "a", *both), "cannot run together")
 
     result = plugin.try_run("adopt-volumes", "a", "--volume", old[0], "--yes")
     assert result.returncode == 0

@@ -95,13 +95,13 @@ def delete_leftovers(
         print(f"persistentvolume/{volume.name} marked for deletion")
 
 
-def adopt_volumes(kubectl: Kubectl, name: str, volume_names: Sequence[str], *, yes: bool, dry_run: bool) -> None:
+def adopt_volumes(kubectl: Kubectl, name: str, volume_name: str | None, *, yes: bool, dry_run: bool) -> None:
     """Needs no EtcdCluster, and can be repeated after an interruption. The cluster waits for the last volume."""
     namespace = KubeObject(kubectl.manifest("get", f"namespace/{kubectl.current_namespace()}"))
     listed = kubectl.items("persistentvolumes", selector(client_labels(namespace.name, name)))
     claims = Claim.by_name(kubectl.items("persistentvolumeclaims"))
     leftovers = find_leftovers(map(PersistentVolume, listed), claims.values())
-    volumes = choose_volumes(leftovers, volume_names)
+    volumes = choose_volumes(leftovers, volume_name)
     if not volumes:
         missing = f"No PersistentVolume of EtcdCluster {name} in namespace {namespace.name} waits for a handover."
         advice = " To adopt a superseded one, find it with 'kubectl etcd volumes', and pass it as --volume."
@@ -115,7 +115,7 @@ def adopt_volumes(kubectl: Kubectl, name: str, volume_names: Sequence[str], *, y
         return
     if not yes:
         terminal.confirm(name)
-    if volume_names:
+    if volume_name:
         volumes = _make_waiting(kubectl, volumes, leftovers)
     for claim_name, volume in sorted(volumes.items()):
         if claim := claims.get(claim_name):

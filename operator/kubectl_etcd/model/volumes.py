@@ -32,21 +32,17 @@ def offers_volumes(cluster: EtcdCluster) -> bool:
     return f"etcd adopt-volumes {cluster.metadata.name} " in (cluster.status.message or "")
 
 
-def choose_volumes(leftovers: Sequence[PersistentVolume], names: Sequence[str]) -> dict[str, PersistentVolume]:
+def choose_volumes(leftovers: Sequence[PersistentVolume], name: str | None) -> dict[str, PersistentVolume]:
     """Return the volumes to hand over, by the name of their claim. Raises `CommandError`.
 
-    Without names, they are the waiting volumes. With names, each other member gets its newest volume of the same data.
+    Without a name, they are the waiting volumes. With one, each other member gets its newest volume of the same data.
     """
-    if not names:
+    if name is None:
         return find_waiting(leftovers)
-    check_names(leftovers, names)
-    named = [volume for volume in leftovers if volume.name in names]
-    if len({volume.cluster_id for volume in named}) > 1 or len(newest_by_claim(named)) < len(named):
-        raise CommandError(
-            f"PersistentVolumes {list_names(names)} cannot run together. Name only one, which selects the others."
-        )
-    same_data = (volume for volume in leftovers if volume.cluster_id == named[0].cluster_id)
-    return newest_by_claim(same_data) | newest_by_claim(named)
+    check_names(leftovers, [name])
+    named = next(volume for volume in leftovers if volume.name == name)
+    same_data = (volume for volume in leftovers if volume.cluster_id == named.cluster_id)
+    return newest_by_claim(same_data) | newest_by_claim([named])
 
 
 def check_names(leftovers: Sequence[PersistentVolume], names: Sequence[str]) -> None:

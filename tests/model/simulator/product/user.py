@@ -280,7 +280,7 @@ class User:
     def adopt_volumes(self, cluster: str, count: int | None = None) -> None:
         """Do what `kubectl etcd adopt-volumes` does, for the first `count` volumes."""
         claims = Claim.by_name(self._world.claims(cluster))
-        volumes = choose_volumes(find_leftovers(self._volumes(cluster), claims.values()), ())
+        volumes = choose_volumes(find_leftovers(self._volumes(cluster), claims.values()), None)
         check_handover(cluster, volumes, claims, KubeObject.optional(self._store.get("ConfigMap", f"{cluster}-config")))
         for name, volume in sorted(volumes.items())[:count]:
             if claim := claims.get(name):
