@@ -18,12 +18,7 @@ from typing import Any, Final, Self, TypeVar
 from etcd_operator.agent.common.errors import AgentError
 from etcd_operator.agent.replay.fetch import check_node_space
 from etcd_operator.agent.store.checksums import checksum_of
-from etcd_operator.core.store.continuous import (
-    BUFFER_PATH,
-    MAX_BUFFER_BYTES,
-    SIZE_LIMIT_VARIABLE,
-    STORAGE_LIMIT_VARIABLE,
-)
+from etcd_operator.core.store.continuous import BUFFER_PATH, MAX_BUFFER_BYTES, STORAGE_LIMIT_VARIABLE
 from etcd_operator.core.store.segments import Segment
 
 #: The buffer is full while memory has more than this. Above half of it, segments move to the disk at once.
@@ -72,9 +67,9 @@ class SegmentBuffer:
 
     @classmethod
     def of_pod(cls, environment: Mapping[str, str]) -> Self:
-        """Use the pod's volume. Half of each limit stays free, as for logs, to prevent an eviction."""
-        limits = (int(environment.get(name, "0")) for name in (STORAGE_LIMIT_VARIABLE, SIZE_LIMIT_VARIABLE))
-        max_disk_bytes = min((MAX_BUFFER_BYTES, *(limit_bytes // 2 for limit_bytes in limits if limit_bytes)))
+        """Use the pod's volume. Half of a limit on its ephemeral storage is left for logs, to prevent an eviction."""
+        limit_bytes = int(environment.get(STORAGE_LIMIT_VARIABLE, "0"))
+        max_disk_bytes = min(limit_bytes // 2, MAX_BUFFER_BYTES) if limit_bytes else MAX_BUFFER_BYTES
         return cls(Path(BUFFER_PATH) if STORAGE_LIMIT_VARIABLE in environment else None, max_disk_bytes)
 
     @property

@@ -14,8 +14,6 @@ BUFFER_PATH: Final = "/buffer"
 MAX_BUFFER_BYTES: Final = 2 * 2**30
 #: The container's limit on ephemeral storage in bytes. Without a limit, it is the node's capacity or 0.
 STORAGE_LIMIT_VARIABLE: Final = "EPHEMERAL_STORAGE_LIMIT"
-#: The emptyDir's sizeLimit in bytes, if the user's pod template has changed it.
-SIZE_LIMIT_VARIABLE: Final = "BUFFER_SIZE_LIMIT"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -12,7 +12,7 @@ import pytest
 from etcd_operator.agent.continuous import buffer as buffer_module
 from etcd_operator.agent.continuous.buffer import SegmentBuffer
 from etcd_operator.agent.store.checksums import checksum_of
-from etcd_operator.core.store.continuous import MAX_BUFFER_BYTES, SIZE_LIMIT_VARIABLE, STORAGE_LIMIT_VARIABLE
+from etcd_operator.core.store.continuous import MAX_BUFFER_BYTES, STORAGE_LIMIT_VARIABLE
 from etcd_operator.core.store.segments import Segment, Span
 from unit.agent.continuous.faulty_store import names_in
 
@@ -138,13 +138,3 @@ async def test_buffer_stays_clear_of_the_threshold_for_inodes(
     buffer = SegmentBuffer(tmp_path)
     await add(buffer, 1)
     assert (len(names_in(tmp_path)), "inodes" in buffer.problem) == (file_count, file_count == 0)
-
-
-async def test_buffer_uses_half_of_a_size_limit_from_the_pod_template(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(buffer_module, "BUFFER_PATH", str(tmp_path))
-    buffer = SegmentBuffer.of_pod({STORAGE_LIMIT_VARIABLE: "0", SIZE_LIMIT_VARIABLE: str(4 * BLOCK_BYTES)})
-    for number in range(1, 4):
-        await add(buffer, number)
-    assert len(names_in(tmp_path)) == 2

@@ -28,7 +28,7 @@ from etcd_operator.core.kube.names import PRUNE_SEGMENTS
 from etcd_operator.core.kube.views import KubeObject, Pod, Workload
 from etcd_operator.core.problem import Problem
 from etcd_operator.core.steps import Apply, MergePatch
-from etcd_operator.core.store.continuous import BUFFER_PATH, MAX_BUFFER_BYTES, SIZE_LIMIT_VARIABLE, RecorderReport
+from etcd_operator.core.store.continuous import BUFFER_PATH, MAX_BUFFER_BYTES, RecorderReport
 from etcd_operator.core.store.key_ages import KeyAges
 from etcd_operator.core.store.segments import Recording, Span, to_milliseconds
 from etcd_operator.core.timetable import InvalidScheduleError
@@ -397,12 +397,3 @@ def test_failed_run_waits_for_the_next_backup_only_if_it_is_for_packs(orphaned_b
     assert is_expiry_due(after_expiry(observed, agent_error("Out of memory."))) == bool(orphaned_backups)
     rejected = replace(observed, is_expiry_rejected=True)
     assert is_expiry_due(after_expiry(rejected, None)) == bool(orphaned_backups)
-
-
-@pytest.mark.parametrize(("volume", "expected"), [("segment-buffer", str(2**20)), ("other", None)])
-def test_recorder_learns_a_size_limit_from_the_pod_template(volume: str, expected: str | None) -> None:
-    volumes = [{"name": volume, "emptyDir": {"sizeLimit": "1Mi"}}]
-    step = plan_recorder(recorded(1, helpers={"podTemplate": {"spec": {"volumes": volumes}}}))[-1]
-    assert isinstance(step, Apply)
-    variables = step.manifest["spec"]["template"]["spec"]["containers"][0]["env"]
-    assert {item["name"]: item.get("value") for item in variables}.get(SIZE_LIMIT_VARIABLE) == expected
