@@ -550,30 +550,30 @@ def volumes(
     volume: Annotated[
         list[str] | None, Option(metavar="PV", help="Only this PersistentVolume. Can be repeated.")
     ] = None,
-    delete: Annotated[bool, Option("--delete", help="Delete the superseded volumes and their data.")] = False,
+    free: Annotated[bool, Option("--free", help="Delete the superseded volumes and their data.")] = False,
     accept_data_loss: Annotated[
-        bool, Option("--accept-data-loss", help="With --delete, also delete the waiting volumes.")
+        bool, Option("--accept-data-loss", help="With --free, also delete the waiting volumes.")
     ] = False,
     yes: Yes = False,
-    dry_run: Annotated[bool, Option("--dry-run", help="Only list the volumes that --delete would delete.")] = False,
+    dry_run: Annotated[bool, Option("--dry-run", help="Only list the volumes that --free would delete.")] = False,
     output: Format = None,
 ) -> None:
-    """List or delete the volumes that outlived their PVCs.
+    """List or free the volumes that outlived their PVCs.
 
     A Waiting volume may have the newest data of its cluster. A Superseded one does not, because a cluster of that name
     has run without it. AGE is the time since it lost its PVC. The namespace and the cluster need not exist. You need
-    the permission to list PersistentVolumes, and for --delete to patch them.
+    the permission to list PersistentVolumes, and for --free to patch them.
     """
-    from kubectl_etcd.commands.volumes import delete_leftovers, read_leftovers, show_leftovers
+    from kubectl_etcd.commands.volumes import free_leftovers, read_leftovers, show_leftovers
 
     _check_scope(name, all_namespaces)
-    if delete and output:
-        raise BadParameter("--delete cannot be combined with --output.")
-    if (accept_data_loss or yes or dry_run) and not delete:
-        raise BadParameter("--accept-data-loss, --yes and --dry-run require --delete.")
+    if free and output:
+        raise BadParameter("--free cannot be combined with --output.")
+    if (accept_data_loss or yes or dry_run) and not free:
+        raise BadParameter("--accept-data-loss, --yes and --dry-run require --free.")
     leftovers = read_leftovers(ctx.obj, name, volume or (), all_namespaces=all_namespaces)
-    if delete:
-        delete_leftovers(ctx.obj, name, leftovers, accept_data_loss=accept_data_loss, yes=yes, dry_run=dry_run)
+    if free:
+        free_leftovers(ctx.obj, name, leftovers, accept_data_loss=accept_data_loss, yes=yes, dry_run=dry_run)
     else:
         show_leftovers(leftovers, output)
 

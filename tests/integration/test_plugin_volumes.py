@@ -98,12 +98,12 @@ def test_waiting_volumes_are_deleted_only_with_consent(plugin: Plugin, kubectl: 
         [kubectl.namespace, "a", old, "data-a-0", "1Gi", "Superseded"],
         [kubectl.namespace, "a", newer, "data-a-0", "1Gi", "Waiting"],
     ]
-    assert old in plugin.try_run("volumes", "--delete", "--dry-run").stderr
-    assert "no terminal to confirm" in plugin.try_run("volumes", "--delete").stderr
+    assert old in plugin.try_run("volumes", "--free", "--dry-run").stderr
+    assert "no terminal to confirm" in plugin.try_run("volumes", "--free").stderr
     assert states(plugin) == {old: "Superseded", newer: "Waiting"}
 
-    plugin.run("volumes", "--delete", "--yes")
+    plugin.run("volumes", "--free", "--yes")
     assert states(plugin) == {old: "Deleting", newer: "Waiting"}
-    assert_one_line_error(plugin.try_run("volumes", "a", "--delete", "--yes"), "--accept-data-loss")
-    plugin.run("volumes", "a", "--delete", "--accept-data-loss", "--yes")
+    assert_one_line_error(plugin.try_run("volumes", "a", "--free", "--yes"), "--accept-data-loss")
+    plugin.run("volumes", "a", "--free", "--accept-data-loss", "--yes")
     assert PersistentVolume(read(kubectl, f"pv/{newer}")).reclaim_policy == "Delete"

@@ -58,7 +58,7 @@ def show_leftovers(leftovers: Sequence[Leftover], output: Output | None) -> None
         print(terminal.render(leftovers_view(leftovers, datetime.now(UTC))))
 
 
-def delete_leftovers(
+def free_leftovers(
     kubectl: Kubectl,
     name: str | None,
     leftovers: Sequence[Leftover],

@@ -59,5 +59,5 @@ def test_volumes_with_later_writes_are_offered_until_they_are_superseded(etcd: E
 
     (leftover,) = json.loads(plugin.try_run("volumes", "-o", "json").stdout)["items"]
     assert leftover["state"] == "Superseded"
-    plugin.run("volumes", "--delete", "--yes")
+    plugin.run("volumes", "--free", "--yes")
     etcd.cluster.wait_until_gone("persistentvolumes", None, name=leftover["name"], timeout=90)
