@@ -547,9 +547,7 @@ def volumes(
     ctx: Context,
     name: OptionalName = None,
     all_namespaces: AllNamespaces = False,
-    volume: Annotated[
-        list[str] | None, Option(metavar="PV", help="Only this PersistentVolume. Can be repeated.")
-    ] = None,
+    volume: Annotated[str | None, Option(metavar="PV", help="Only this PersistentVolume.")] = None,
     free: Annotated[bool, Option("--free", help="Delete the superseded volumes and their data.")] = False,
     accept_data_loss: Annotated[
         bool, Option("--accept-data-loss", help="With --free, also delete the waiting volumes.")
@@ -571,7 +569,7 @@ def volumes(
         raise BadParameter("--free cannot be combined with --output.")
     if (accept_data_loss or yes or dry_run) and not free:
         raise BadParameter("--accept-data-loss, --yes and --dry-run require --free.")
-    leftovers = read_leftovers(ctx.obj, name, volume or (), all_namespaces=all_namespaces)
+    leftovers = read_leftovers(ctx.obj, name, volume, all_namespaces=all_namespaces)
     if free:
         free_leftovers(ctx.obj, name, leftovers, accept_data_loss=accept_data_loss, yes=yes, dry_run=dry_run)
     else:

@@ -25,17 +25,17 @@ from kubectl_etcd.model.volumes import (
     as_item,
     binding_patch,
     check_handover,
-    check_names,
     choose_volumes,
     claim_for,
     describe_handover,
+    find_named,
     leftovers_view,
     record_patch,
 )
 
 
 def read_leftovers(
-    kubectl: Kubectl, name: str | None, volumes: Sequence[str], *, all_namespaces: bool
+    kubectl: Kubectl, name: str | None, volume_name: str | None, *, all_namespaces: bool
 ) -> list[Leftover]:
     """Return the released volumes in the order of their clusters and releases. The namespace need not exist."""
     labels = {} if all_namespaces else {CLIENT_NAMESPACE: kubectl.current_namespace()}
@@ -43,12 +43,13 @@ def read_leftovers(
         labels[CLIENT_CLUSTER] = name
     listed = kubectl.items("persistentvolumes", selector(labels) if labels else f"--selector={CLIENT_CLUSTER}")
     leftovers = classify_released(map(PersistentVolume, listed))
-    check_names([volume for volume, _ in leftovers], volumes)
-    selected = [(volume, state) for volume, state in leftovers if not volumes or volume.name in volumes]
-    if not selected:
+    if volume_name:
+        named = find_named([volume for volume, _ in leftovers], volume_name)
+        return [(volume, state) for volume, state in leftovers if volume is named]
+    if not leftovers:
         scope = "" if all_namespaces else f" for namespace {labels[CLIENT_NAMESPACE]}. Pass -A to search all"
         terminal.note(f"No leftover volumes were found{scope}.")
-    return sorted(selected, key=lambda item: (item[0].cluster, item[0].released_at, item[0].claim_ref["name"]))
+    return sorted(leftovers, key=lambda item: (item[0].cluster, item[0].released_at, item[0].claim_ref["name"]))
 
 
 def show_leftovers(leftovers: Sequence[Leftover], output: Output | None) -> None:

@@ -17,7 +17,6 @@ from etcd_operator.core.kube.retained_volumes import (
 )
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim, KubeObject
-from etcd_operator.core.problem import list_names
 from kubectl_etcd.errors import CommandError
 from kubectl_etcd.model.formats import duration, table
 
@@ -39,19 +38,19 @@ def choose_volumes(leftovers: Sequence[PersistentVolume], name: str | None) -> d
     """
     if name is None:
         return find_waiting(leftovers)
-    check_names(leftovers, [name])
-    named = next(volume for volume in leftovers if volume.name == name)
+    named = find_named(leftovers, name)
     same_data = (volume for volume in leftovers if volume.cluster_id == named.cluster_id)
     return newest_by_claim(same_data) | newest_by_claim([named])
 
 
-def check_names(leftovers: Sequence[PersistentVolume], names: Sequence[str]) -> None:
-    """Raise `CommandError` unless each name is that of a leftover."""
-    if unknown := sorted(set(names) - {volume.name for volume in leftovers}):
-        raise CommandError(
-            f"Nothing was changed, because {list_names(unknown)} is no leftover volume of the selected clusters. List "
-            "them with 'kubectl etcd volumes -A'."
-        )
+def find_named(leftovers: Sequence[PersistentVolume], name: str) -> PersistentVolume:
+    """Raises `CommandError` unless a leftover has this name."""
+    for volume in leftovers:
+        if volume.name == name:
+            return volume
+    raise CommandError(
+        f"{name} is no leftover volume of the selected clusters. List all with 'kubectl etcd volumes -A'."
+    )
 
 
 def check_handover(
