@@ -55,7 +55,7 @@ async def check_clocks(listing: SegmentListing, backup: BackupManifest, time: da
     reader = await SegmentReader.open(listing, timeline_of(backup.namespace, backup.timeline_id), start)
     time_ms, ends_ms = to_milliseconds(time), {span.until_ms for span in reader.spans}
     entries = await reader.unpack(lambda span: needs_segments(span, backup, time_ms, ends_ms))
-    doubt = describe_doubt([entry.span for entry in entries], backup, time_ms)
+    doubt = describe_doubt([entry.span for entry in entries if not entry.problem], backup, time_ms)
     if doubt := doubt or await _describe_held_clock(reader, entries, time_ms):
         message = f"Cannot tell which revision etcd had at {timestamp(time)}. {doubt} {REVISION_ADVICE}"
         raise AgentError(ErrorCode.POINT_NOT_RESTORABLE, message, retryable=False)

@@ -171,6 +171,17 @@ async def test_short_jump_without_a_restart_gives_no_old_value(tmp_path: Path, i
     assert await site.find_revision(site.now - 60) == site.true_revision(site.now - 60)
 
 
+async def test_empty_pack_beside_its_segments_is_not_taken_for_a_wrong_clock(tmp_path: Path) -> None:
+    loose, packed = [await started(tmp_path / str(is_packed), is_packed=is_packed) for is_packed in (False, True)]
+    for site in (loose, packed):
+        site.wait(HOUR)
+    (pack,) = (name for name in packed.files if name.endswith(".pack"))
+    loose.files[pack] = b""
+    await loose.upload()
+    assert await loose.find_revision(100) == 4
+    assert await loose.find_changes(100) == {5}
+
+
 async def test_refusal_names_the_clock_and_a_revision_that_works(tmp_path: Path) -> None:
     site = await started(tmp_path)
     site.jump(2 * HOUR)
