@@ -104,7 +104,7 @@ def parse_point(text: str, flag: str) -> "Target":
     with usage_errors():
         target = Target(time=parse_since(text, now)) if flag == "--since" else parse_target(text, now, flag)
     if target.time and is_clock_time(text):
-        local = f"{target.time.astimezone():%Y-%m-%d %H:%M:%S %Z}"
+        local = f"{target.time.astimezone():%Y-%m-%d %H:%M:%S %z}"
         print(f"{flag} {text} means {local}, which is {target.time:%Y-%m-%dT%H:%M:%SZ}.", file=sys.stderr)
     return target
 

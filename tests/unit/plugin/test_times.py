@@ -128,23 +128,23 @@ def test_since_takes_a_duration_or_a_time(text: str, hours: int) -> None:
 
 # The expected times are from GNU date.
 @pytest.mark.parametrize(
-    ("zone", "day", "name", "utc"),
+    ("zone", "day", "offset", "utc"),
     [
-        ("Asia/Tokyo", "2026-01-31", "JST", "05:05"),
-        ("UTC-8", "2026-01-31", "UTC", "06:05"),
-        ("GMT+3", "2026-01-31", "GMT", "17:05"),
+        ("Asia/Tokyo", "2026-01-31", "+0900", "05:05"),
+        ("UTC-8", "2026-01-31", "+0800", "06:05"),
+        ("GMT+3", "2026-01-31", "-0300", "17:05"),
         ("<+0530>-5:30", "2026-01-31", "+0530", "08:35"),
-        (BERLIN_RULE, "2026-01-31", "CET", "13:05"),
-        (BERLIN_RULE, "2026-07-31", "CEST", "12:05"),
-        (":Europe/Berlin", "2026-07-31", "CEST", "12:05"),
-        ("/usr/share/zoneinfo/Asia/Tokyo", "2026-01-31", "JST", "05:05"),
-        ("Asia/Almaty", "2024-01-31", "+06", "08:05"),
-        ("", "2026-01-31", "UTC", "14:05"),
+        (BERLIN_RULE, "2026-01-31", "+0100", "13:05"),
+        (BERLIN_RULE, "2026-07-31", "+0200", "12:05"),
+        (":Europe/Berlin", "2026-07-31", "+0200", "12:05"),
+        ("/usr/share/zoneinfo/Asia/Tokyo", "2026-01-31", "+0900", "05:05"),
+        ("Asia/Almaty", "2024-01-31", "+0600", "08:05"),
+        ("", "2026-01-31", "+0000", "14:05"),
     ],
 )
 def test_local_time_is_read_and_printed_by_the_rules_of_the_system(
-    set_zone: SetZone, capsys: pytest.CaptureFixture[str], zone: str, day: str, name: str, utc: str
+    set_zone: SetZone, capsys: pytest.CaptureFixture[str], zone: str, day: str, offset: str, utc: str
 ) -> None:
     set_zone(zone)
     assert parse_point(f"{day} 14:05", "--at").time == datetime.fromisoformat(f"{day}T{utc}Z")
-    assert f"means {day} 14:05:00 {name}, which is {day}T{utc}:00Z" in capsys.readouterr().err
+    assert f"means {day} 14:05:00 {offset}, which is {day}T{utc}:00Z" in capsys.readouterr().err
