@@ -75,6 +75,7 @@ def restore_keys(
     finished = changes.finish(kubectl, EtcdKeyRestore, confirmed, options, verb="confirmed", check=key_restore_progress)
     if finished and (result := finished.status.result) and result.skipped:
         terminal.note("\n  ".join(("Skipped because of new conflicts since the preview:", *result.skipped)))
+        raise CommandError("Not all objects of the preview were restored.")
 
 
 def _get_writable_cluster(kubectl: Kubectl, name: str, mode: KeyRestoreMode, *, is_dry_run: bool) -> ProtectedEtcd:
