@@ -88,7 +88,7 @@ def test_superseded_volumes_are_adopted_only_by_name(plugin: Plugin, kubectl: Ku
     assert result.returncode == 0
     assert "They are superseded" in result.stderr
     assert [Claim(read(kubectl, f"pvc/data-a-{number}")).volume_name for number in (0, 1)] == old
-    assert states(plugin)[newer] == "Superseded"
+    assert states(plugin) == {**dict.fromkeys(old, "Superseded"), newer: "Waiting"}  # Until a cluster runs on them.
 
 
 def test_waiting_volumes_are_deleted_only_with_consent(plugin: Plugin, kubectl: Kubectl) -> None:

@@ -1,7 +1,7 @@
 """`kubectl etcd volumes` and `kubectl etcd adopt-volumes`."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from etcd_operator.core.kube.names import CLIENT_CLUSTER, CLIENT_NAMESPACE, Manifest, Names, client_labels
@@ -9,9 +9,10 @@ from etcd_operator.core.kube.retained_volumes import (
     LeftoverState,
     PersistentVolume,
     classify_released,
+    find_handover,
     find_leftovers,
     identify_namespace,
-    superseded_patch,
+    with_same_data,
 )
 from etcd_operator.core.kube.views import Claim, KubeObject
 from etcd_operator.core.problem import count_of
@@ -25,7 +26,6 @@ from kubectl_etcd.model.volumes import (
     as_item,
     binding_patch,
     check_handover,
-    choose_volumes,
     claim_for,
     describe_handover,
     find_named,
@@ -47,8 +47,9 @@ def read_leftovers(
         named = find_named([volume for volume, _ in leftovers], volume_name)
         return [(volume, state) for volume, state in leftovers if volume is named]
     if not leftovers:
+        cluster = f" of EtcdCluster {name}" if name else ""
         scope = "" if all_namespaces else f" for namespace {labels[CLIENT_NAMESPACE]}. Pass -A to search all"
-        terminal.note(f"No leftover volumes were found{scope}.")
+        terminal.note(f"No leftover volumes{cluster} were found{scope}.")
     return sorted(leftovers, key=lambda item: (item[0].cluster, item[0].released_at, item[0].claim_ref["name"]))
 
 
@@ -102,7 +103,9 @@ def adopt_volumes(kubectl: Kubectl, name: str, volume_name: str | None, *, yes: 
     listed = kubectl.items("persistentvolumes", selector(client_labels(namespace.name, name)))
     claims = Claim.by_name(kubectl.items("persistentvolumeclaims"))
     leftovers = find_leftovers(map(PersistentVolume, listed), claims.values())
-    volumes = choose_volumes(leftovers, volume_name)
+    volumes = find_handover(leftovers, claims.values())
+    if volume_name:
+        volumes = with_same_data(leftovers, [find_named(leftovers, volume_name)])
     if not volumes:
         missing = f"No PersistentVolume of EtcdCluster {name} in namespace {namespace.name} waits for a handover."
         advice = " To adopt a superseded one, find it with 'kubectl etcd volumes', and pass it as --volume."
@@ -116,8 +119,6 @@ def adopt_volumes(kubectl: Kubectl, name: str, volume_name: str | None, *, yes: 
         return
     if not yes:
         terminal.confirm(name)
-    if volume_name:
-        volumes = _make_waiting(kubectl, volumes, leftovers)
     for claim_name, volume in sorted(volumes.items()):
         if claim := claims.get(claim_name):
             _patch(kubectl, claim, record_patch(volume, claim))
@@ -128,18 +129,5 @@ def adopt_volumes(kubectl: Kubectl, name: str, volume_name: str | None, *, yes: 
     terminal.note(f"EtcdCluster {name} now starts on these volumes. If it does not exist, apply it.")
 
 
-def _make_waiting(
-    kubectl: Kubectl, chosen: Mapping[str, PersistentVolume], leftovers: Sequence[PersistentVolume]
-) -> dict[str, PersistentVolume]:
-    """Let the operator wait for exactly the chosen volumes, and return their new versions."""
-    unmarked = superseded_patch(is_superseded=False)
-    updated = {name: PersistentVolume(_patch(kubectl, volume, unmarked)) for name, volume in chosen.items()}
-    names = {volume.name for volume in chosen.values()}
-    for volume in leftovers:
-        if volume.name not in names and not volume.is_marked_superseded:
-            _patch(kubectl, volume, superseded_patch(is_superseded=True))
-    return updated
-
-
-def _patch(kubectl: Kubectl, live: KubeObject, patch: Manifest) -> Manifest:
-    return kubectl.manifest("patch", f"{live.kind.lower()}/{live.name}", "--type=merge", f"--patch={json.dumps(patch)}")
+def _patch(kubectl: Kubectl, live: KubeObject, patch: Manifest) -> None:
+    kubectl.run("patch", f"{live.kind.lower()}/{live.name}", "--type=merge", f"--patch={json.dumps(patch)}")

@@ -12,7 +12,6 @@ from etcd_operator.core.kube.retained_volumes import (
     PersistentVolume,
     describe_age,
     find_waiting,
-    newest_by_claim,
     record_of,
 )
 from etcd_operator.core.kube.timestamps import timestamp
@@ -29,18 +28,6 @@ _MATCHING_FIELDS = ("accessModes", "volumeMode", "volumeAttributesClassName")
 def offers_volumes(cluster: EtcdCluster) -> bool:
     """Whether the status names waiting volumes. Its reader may have no permission to list them."""
     return f"etcd adopt-volumes {cluster.metadata.name} " in (cluster.status.message or "")
-
-
-def choose_volumes(leftovers: Sequence[PersistentVolume], name: str | None) -> dict[str, PersistentVolume]:
-    """Return the volumes to hand over, by the name of their claim. Raises `CommandError`.
-
-    Without a name, they are the waiting volumes. With one, each other member gets its newest volume of the same data.
-    """
-    if name is None:
-        return find_waiting(leftovers)
-    named = find_named(leftovers, name)
-    same_data = (volume for volume in leftovers if volume.cluster_id == named.cluster_id)
-    return newest_by_claim(same_data) | newest_by_claim([named])
 
 
 def find_named(leftovers: Sequence[PersistentVolume], name: str) -> PersistentVolume:
@@ -82,7 +69,7 @@ def describe_handover(
     effects.append(describe_age(volumes.values()))
     waiting = {volume.name for volume in find_waiting(leftovers).values()}
     if any(volume.name not in waiting for volume in volumes.values()):
-        effects.append("They are superseded: the cluster has run without them since, and they lack those writes.")
+        effects.append("They are superseded: the cluster has run without them, and they lack those writes.")
     if any(volume.namespace_id != namespace_id for volume in volumes.values()):
         effects.append(
             "They are from an earlier namespace with this name. Everyone who can create pods in the present one can "

@@ -115,6 +115,8 @@ NAMESPACE_ID = f"{GROUP}/namespace-id"
 #: On PersistentVolumes: the operator has changed the reclaim policy to Retain. It undoes that if the claim is deleted
 #: and a healthy cluster has replaced the member.
 DELETE_WITH_CLAIM = f"{GROUP}/delete-with-pvc"
+#: On PersistentVolumes: the cluster has a recorder, or had one until its namespace or the EtcdCluster was deleted.
+CONTINUOUS_BACKUP = f"{GROUP}/continuous-backup"
 #: On PersistentVolumes: a cluster of this name has run without the volume since its release.
 SUPERSEDED = f"{GROUP}/superseded"
 #: On PersistentVolumeClaims: the cluster ID before a restore replaced it.

@@ -9,7 +9,7 @@ only if a healthy cluster has replaced its member.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
 
@@ -112,10 +112,14 @@ def record_of(live: KubeObject) -> dict[str, str | None]:
     return {key: live.annotations.get(key) for key in RECORD_KEYS}
 
 
-def retention_patch(volume: PersistentVolume, claim: Claim, cluster: str, namespace_id: str) -> n.Manifest | None:
+def retention_patch(
+    volume: PersistentVolume, claim: Claim, cluster: str, namespace_id: str, *, has_recorder: bool | None = None
+) -> n.Manifest | None:
     """Return the merge patch that makes the volume outlive the claim's namespace, or None if it is up to date."""
     labels = n.client_labels(claim.namespace, cluster)
     annotations = record_of(claim) | {n.CLAIM_UID: claim.uid, n.NAMESPACE_ID: namespace_id, n.SUPERSEDED: None}
+    if has_recorder is not None:
+        annotations[n.CONTINUOUS_BACKUP] = "true" if has_recorder else None
     patch: n.Manifest = {"metadata": {"labels": labels, "annotations": annotations}}
     if volume.reclaim_policy == "Delete":
         annotations[n.DELETE_WITH_CLAIM] = "true"
@@ -127,16 +131,13 @@ def retention_patch(volume: PersistentVolume, claim: Claim, cluster: str, namesp
 def release_patch(volume: PersistentVolume) -> n.Manifest:
     """Return the merge patch that undoes `retention_patch`. A policy Retain that someone else has set stays."""
     labels = dict.fromkeys((n.CLIENT_NAMESPACE, n.CLIENT_CLUSTER))
-    annotations = dict.fromkeys((*RECORD_KEYS, n.CLAIM_UID, n.NAMESPACE_ID, n.DELETE_WITH_CLAIM, n.SUPERSEDED))
+    own_keys = (n.CLAIM_UID, n.NAMESPACE_ID, n.DELETE_WITH_CLAIM, n.CONTINUOUS_BACKUP, n.SUPERSEDED)
+    annotations = dict.fromkeys((*RECORD_KEYS, *own_keys))
     version = volume.metadata["resourceVersion"]
     patch: n.Manifest = {"metadata": {"resourceVersion": version, "labels": labels, "annotations": annotations}}
     if n.DELETE_WITH_CLAIM in volume.annotations:
         patch["spec"] = {"persistentVolumeReclaimPolicy": "Delete"}
     return patch
-
-
-def superseded_patch(*, is_superseded: bool) -> n.Manifest:
-    return {"metadata": {"annotations": {n.SUPERSEDED: "true" if is_superseded else None}}}
 
 
 def find_leftovers(volumes: Iterable[PersistentVolume], claims: Iterable[Claim]) -> list[PersistentVolume]:
@@ -153,10 +154,26 @@ def find_waiting(leftovers: Iterable[PersistentVolume]) -> dict[str, PersistentV
     """
     unmarked = [volume for volume in leftovers if not volume.is_marked_superseded]
     latest = max((volume.namespace_id for volume in unmarked), default="")
-    return newest_by_claim(volume for volume in unmarked if volume.namespace_id == latest)
+    return _newest_by_claim(volume for volume in unmarked if volume.namespace_id == latest)
 
 
-def newest_by_claim(volumes: Iterable[PersistentVolume]) -> dict[str, PersistentVolume]:
+def find_handover(leftovers: Collection[PersistentVolume], claims: Iterable[Claim]) -> dict[str, PersistentVolume]:
+    """Return the volumes for a cluster's claims, by their names: the waiting ones, unless a claim names another."""
+    waiting, claimed = find_waiting(leftovers), {claim.volume_name for claim in claims}
+    others = claimed - {volume.name for volume in waiting.values()}
+    chosen = [volume for volume in leftovers if volume.name in others]
+    return with_same_data(leftovers, chosen) if chosen else waiting
+
+
+def with_same_data(
+    leftovers: Iterable[PersistentVolume], chosen: Sequence[PersistentVolume]
+) -> dict[str, PersistentVolume]:
+    """Return the chosen volumes, and each other member's newest leftover of the same etcd cluster, by claim name."""
+    same_data = (volume for volume in leftovers if volume.cluster_id == chosen[0].cluster_id)
+    return _newest_by_claim(same_data) | _newest_by_claim(chosen)
+
+
+def _newest_by_claim(volumes: Iterable[PersistentVolume]) -> dict[str, PersistentVolume]:
     """Return the newest of the volumes that refer to each claim name."""
     return {volume.claim_ref["name"]: volume for volume in sorted(volumes, key=lambda volume: volume.created_at)}
 

@@ -13,6 +13,7 @@ from etcd_operator.controllers.cluster.state.retained_volumes import volume_patc
 from etcd_operator.core.kube.names import CLUSTER_FINALIZER, CLUSTER_ID, DELETE_WITH_CLAIM, REPLACE_VOLUME
 from etcd_operator.core.kube.retained_volumes import PersistentVolume
 from etcd_operator.core.kube.views import Claim, KubeObject
+from kubectl_etcd.model.volumes import binding_patch, claim_for
 from model.scenarios.builders_schedule import CLUSTER, FROM_SCHEDULE, RECORDING, SCHEDULE, restore, start
 from model.scenarios.product.builders import DELETE_VOLUMES, start_cluster
 from model.simulator.product.simulation import Simulation
@@ -206,6 +207,48 @@ def test_continuous_backup_that_ended_early_is_not_restored(world: Simulation) -
     world.recorders.hang = False
     apply_production(world)
     assert_waits_for_volumes(world)
+
+
+@pytest.mark.parametrize("change", [{"suspend": True}, {"continuous": {"enabled": False}}], ids=str)
+def test_continuous_backup_that_was_just_stopped_is_not_restored(world: Simulation, change: dict[str, Any]) -> None:
+    start_production(world, **RECORDING)
+    world.user.edit(*SCHEDULE, **change)
+    world.run(4)
+    world.user.fill("a", 1)
+    lose_namespace(world)
+    apply_production(world)
+    assert_waits_for_volumes(world)
+
+
+def test_choice_of_superseded_volumes_counts_only_once_the_cluster_runs_on_them(world: Simulation) -> None:
+    start_cluster(world, members=3)
+    old_keys, old = (
+        stop_writing(world),
+        sorted(world.store.all(VOLUME), key=lambda raw: raw["spec"]["claimRef"]["name"]),
+    )
+    lose_namespace(world)
+    apply_again(world)
+    world.user.accept_other_data("a")
+    assert_serves(world, frozenset())
+    lose_namespace(world)
+    apply_again(world)
+    before = world.user.leftovers("a")
+
+    def adopt_first() -> None:
+        volume = PersistentVolume(world.store.get(VOLUME, old[0]["metadata"]["name"]))
+        claim = Claim(world.store.create(claim_for(volume, "a")))
+        world.store.patch(VOLUME, volume.name, binding_patch(volume, claim))
+        world.settle()
+        assert_waits_for_volumes(world)
+
+    adopt_first()
+    world.user.delete_claims("a")
+    world.settle()
+    assert world.user.leftovers("a") == before
+    adopt_first()
+    hand_over(world)
+    assert_serves(world, old_keys)
+    assert world.user.leftovers("a") == {name: "Superseded" for name, state in before.items() if state == "Waiting"}
 
 
 def test_later_backup_of_another_cluster_does_not_replace_the_volumes(world: Simulation) -> None:

@@ -24,11 +24,11 @@ from etcd_operator.core.kube.names import (
     Manifest,
     client_labels,
 )
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, classify_released, find_leftovers
+from etcd_operator.core.kube.retained_volumes import PersistentVolume, classify_released, find_handover, find_leftovers
 from etcd_operator.core.kube.timestamps import timestamp
 from etcd_operator.core.kube.views import Claim, KubeObject
 from etcd_operator.core.pki.issuing import generate_ca
-from kubectl_etcd.model.volumes import binding_patch, check_handover, choose_volumes, claim_for, record_patch
+from kubectl_etcd.model.volumes import binding_patch, check_handover, claim_for, record_patch
 from model.simulator.advice import recovery_request
 from model.simulator.applied import DELETE_ALL
 from model.simulator.issuer import Issuer
@@ -280,7 +280,7 @@ class User:
     def adopt_volumes(self, cluster: str, count: int | None = None) -> None:
         """Do what `kubectl etcd adopt-volumes` does, for the first `count` volumes."""
         claims = Claim.by_name(self._world.claims(cluster))
-        volumes = choose_volumes(find_leftovers(self._volumes(cluster), claims.values()), None)
+        volumes = find_handover(find_leftovers(self._volumes(cluster), claims.values()), claims.values())
         check_handover(cluster, volumes, claims, KubeObject.optional(self._store.get("ConfigMap", f"{cluster}-config")))
         for name, volume in sorted(volumes.items())[:count]:
             if claim := claims.get(name):

@@ -27,6 +27,9 @@ def dependency_keys(inventory: Inventory, observed: Observation) -> Iterable[Key
     yield from (Key("ApiServerBinding", *name.split("/")) for name in observed.accepted_bindings or ())
     if backup := bootstrap_backup_name(inventory.cluster):
         yield Key("EtcdBackup", inventory.names.namespace, backup)
+    source = inventory.cluster.spec.bootstrap.from_
+    if source and source.schedule_ref:  # The volumes record whether its recorder runs.
+        yield Key("EtcdBackupSchedule", inventory.names.namespace, source.schedule_ref.name)
     if observed.consumers is not None:
         yield from (Key("EtcdBackup", inventory.names.namespace, name) for name in observed.consumers.backups)
     if observed.upgrade_backup is not None:  # Their status changes with each of their backups.

@@ -281,7 +281,7 @@ class EtcdClusterController(BaseController[ClusterMemory]):
         observed, client_secrets, volumes = await asyncio.gather(
             self._observer.observe(inventory, recent, refresh=refresh),
             self._clients.observe(inventory.cluster, inventory.objects.secrets, refresh=refresh),
-            memory.volumes.observe(self._kube, self._context.settings, inventory, refresh=refresh),
+            memory.volumes.observe(self._context, inventory, refresh=refresh),
         )
         await self._sample_disks(memory, self._observer.endpoints(inventory), observed.answers)
         observed = replace(

@@ -125,6 +125,8 @@ class ObservedVolumes:
     #: The result of `find_leftovers`. Empty while all are known to be marked as superseded.
     leftovers: tuple[PersistentVolume, ...] = ()
     namespace_id: str = ""
+    #: None if that is unknown, or if the namespace is being deleted.
+    has_recorder: bool | None = None
     is_forbidden: bool = False
 
 

@@ -12,10 +12,11 @@ from etcd_operator.controllers.cluster.resources.applied import AppliedCluster
 from etcd_operator.controllers.cluster.state.observation import Objects, Observation, ObservedVolumes
 from etcd_operator.core.apiserver.served_data import describe_consent, is_other_data_accepted
 from etcd_operator.core.backup.selection_pod import recorded_cluster_id, selected_origin
-from etcd_operator.core.kube.names import CLUSTER_ID, Manifest
+from etcd_operator.core.kube.names import CLUSTER_ID, CONTINUOUS_BACKUP, Manifest
 from etcd_operator.core.kube.retained_volumes import (
     PersistentVolume,
     describe_age,
+    find_handover,
     find_waiting,
     last_release,
     record_of,
@@ -27,7 +28,7 @@ from etcd_operator.core.kube.views import Claim
 from etcd_operator.core.problem import list_names, sentences
 
 #: A deleted namespace stops the recorder together with the members, and releases their volumes up to this much later.
-#: A snapshot gets no such allowance, because clients can have written since.
+#: A snapshot or a recorder that was stopped earlier gets no such allowance, because clients can have written since.
 TERMINATION_ALLOWANCE = timedelta(minutes=3)
 _DISPOSABLE_ADVICE = "If this cluster's data is always disposable, set spec.storage.deletionPolicy to Delete."
 
@@ -46,14 +47,18 @@ def volume_patches(cluster: EtcdCluster, objects: Objects, volumes: ObservedVolu
             continue
         if cluster.spec.storage.deletion_policy == "Delete":
             patches[volume.name] = release_patch(volume)
-        elif patch := retention_patch(volume, claim, cluster.metadata.name, volumes.namespace_id):
+        elif patch := retention_patch(
+            volume, claim, cluster.metadata.name, volumes.namespace_id, has_recorder=volumes.has_recorder
+        ):
             patches[volume.name] = patch
     return patches
 
 
 def waiting_volumes(observed: Observation) -> dict[str, PersistentVolume]:
-    """Return the waiting leftovers by the name of their claim, unless the user has given up their data."""
-    return {} if is_other_data_accepted(observed.cluster) else find_waiting(observed.volumes.leftovers)
+    """Return the leftovers that the cluster should get, by claim name, unless the user has given them up."""
+    if is_other_data_accepted(observed.cluster):
+        return {}
+    return find_handover(observed.volumes.leftovers, observed.objects.claims.values())
 
 
 def describe_pending_handover(observed: Observation, applied: AppliedCluster) -> str | None:
@@ -112,7 +117,8 @@ def _is_as_new_as_volumes(observed: Observation, point: RestoreSource) -> bool:
     released_at, metadata = last_release(volumes), observed.cluster.metadata
     if released_at is None or point.time is None or selected_origin(run) != f"{metadata.namespace}/{metadata.name}":
         return False
-    is_recorded = {volume.cluster_id for volume in volumes} == {recorded_cluster_id(run)}
+    cluster_id = recorded_cluster_id(run)
+    is_recorded = all(volume.cluster_id == cluster_id and CONTINUOUS_BACKUP in volume.annotations for volume in volumes)
     return point.time > released_at - (TERMINATION_ALLOWANCE if is_recorded else timedelta())
 
 

@@ -5,8 +5,8 @@ from etcd_operator.controllers.cluster.operations.gates import Action, find_bloc
 from etcd_operator.controllers.cluster.state.cluster import ClusterState
 from etcd_operator.controllers.cluster.state.preflight import Scope
 from etcd_operator.controllers.cluster.state.retained_volumes import describe_pending_handover, volume_patches
-from etcd_operator.core.kube.names import DELETE_WITH_CLAIM, MEMBER_ID, Manifest
-from etcd_operator.core.kube.retained_volumes import PersistentVolume, release_patch, superseded_patch
+from etcd_operator.core.kube.names import DELETE_WITH_CLAIM, MEMBER_ID, SUPERSEDED, Manifest
+from etcd_operator.core.kube.retained_volumes import PersistentVolume, release_patch
 
 
 def sync_persistent_volumes(state: ClusterState) -> Plan | None:
@@ -74,7 +74,7 @@ def _free(volume: PersistentVolume) -> SyncVolume:
 
 def _supersede(volume: PersistentVolume) -> SyncVolume:
     reason = f"Marking PersistentVolume {volume.name} as superseded, because the cluster runs without it."
-    return _patch(volume, superseded_patch(is_superseded=True), reason)
+    return _patch(volume, {"metadata": {"annotations": {SUPERSEDED: "true"}}}, reason)
 
 
 def _patch(volume: PersistentVolume, body: Manifest, reason: str) -> SyncVolume:
