@@ -39,8 +39,10 @@ def degraded_reason(world: Simulation) -> str:
 
 
 def write_and_record(world: Simulation) -> frozenset[str]:
-    world.user.fill("a", 100)
-    world.run(15, seconds=3)
+    """Write also after the first backup. The simulated recorder stores no last segment when it stops."""
+    for count in (100, 1):
+        world.user.fill("a", count)
+        world.run(15, seconds=3)
     return keys(world)
 
 
@@ -99,7 +101,7 @@ def test_rebuilds_keep_the_data_of_a_bound_api_server(world: Simulation) -> None
 
 
 def test_empty_store_does_not_override_unexpected_data(world: Simulation) -> None:
-    apply_manifests(world)
+    apply_manifests(world, storage={"deletionPolicy": "Delete"})
     world.settle()
     start_api_server(world)
     lose_namespace(world)
