@@ -166,7 +166,7 @@ def _precedes(catalog: Catalog, backup: StoredBackup, first: Base) -> bool:
     if backup.started_at:
         return backup.started_at < first.started_at
     has_earlier_writes = any(
-        span.first_revision <= first.revision for span in catalog.recording.of_timeline(first.timeline)
+        span.first_revision <= first.revision for span in catalog.recording.written_spans(first.timeline)
     )
     return has_earlier_writes or parse_timestamp(backup.time) < first.started_at
 
